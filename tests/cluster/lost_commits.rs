@@ -57,7 +57,6 @@ async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> R
     fleet.wait_members(SERVERS, TIMEOUT).await?;
     ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
     all_exchange_messages(&mut people).await?;
-    // This change gets the version of the lost one.
     add_contact(&mut people[0], "kept").await?;
 
     // The former primary comes back, and accepts writes. A server that starts now must not take it.
@@ -144,6 +143,70 @@ async fn a_loss_is_reported_although_pgbouncer_keeps_the_connections() -> Result
     address.target.store(ports[0], Ordering::Relaxed);
     block_in_place(|| address.pair.standby().kill())?;
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    fleet.finish()
+}
+
+/// How the server reaches the promoted standby.
+#[derive(Debug, Clone, Copy)]
+enum Route {
+    HostList,
+    /// The server's connections survive the failover.
+    Pooler,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_accounts_do_not_get_the_messages_of_lost_ones() -> Result<()> {
+    lose_accounts(Route::HostList).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_accounts_do_not_get_the_messages_of_lost_ones_behind_pgbouncer() -> Result<()> {
+    lose_accounts(Route::Pooler).await
+}
+
+async fn lose_accounts(route: Route) -> Result<()> {
+    /// PostgreSQL itself skips up to 32 values of a sequence after a failover.
+    const ACCOUNTS: usize = 40;
+    const LEAKED: &str = "SELECT COUNT(*) FROM message_log m JOIN accounts a ON a.id = m.owner_id \
+                          WHERE m.owner_kind = 0 AND a.localpart LIKE 'new%'";
+    let ports = free_ports()?;
+    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+    let url = match route {
+        Route::HostList => address.pair.url(),
+        Route::Pooler => pooler.url(),
+    };
+    let mut fleet = Fleet::prepare_on(&url, 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo"])?;
+    let add_accounts = |prefix: &str| {
+        let names: Vec<_> = (1..=ACCOUNTS).map(|number| format!("{prefix}{number}")).collect();
+        fleet.add_accounts(&names.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+
+    block_in_place(|| address.pair.stop_replication())?;
+    add_accounts("lost")?;
+    let mut romeo = fleet.go_online(1, "romeo").await?;
+    let mut lost = fleet.go_online(1, &format!("lost{ACCOUNTS}")).await?;
+    romeo.send_message_to(&mut lost).await?;
+    let highest_lost = address.pair.primary().query("SELECT MAX(id) FROM accounts")?;
+
+    // This message is delivered live. Its archive row waits for the new primary.
+    block_in_place(|| address.pair.primary().kill())?;
+    romeo.send_message_to(&mut lost).await?;
+    block_in_place(|| address.pair.promote())?;
+    address.target.store(ports[0], Ordering::Relaxed);
+    lost.expect_end(TIMEOUT).await?;
+    add_accounts("new")?;
+    fleet.terminate(1)?;
+
+    let primary = address.pair.primary();
+    let leaked = primary.query(LEAKED)?;
+    ensure!(leaked == "0", "new accounts have {leaked} messages of lost ones");
+    let reused = primary.query(&format!(
+        "SELECT localpart FROM accounts WHERE localpart LIKE 'new%' AND id <= {highest_lost}"
+    ))?;
+    ensure!(reused.is_empty(), "these accounts have the IDs of lost ones: {reused}");
     fleet.finish()
 }
 

@@ -331,7 +331,7 @@ impl Account {
         }
         let mut contacts = Contacts::clone(&profile.contacts.load());
         // Another node may have written a version in between, which is not in memory.
-        if contacts.version + 1 == edited.version {
+        if contacts.version == edited.previous_version {
             contacts.version = edited.version;
         }
         change(&mut contacts.items);

@@ -162,7 +162,8 @@ impl Accounts {
             return Ok(None);
         }
         put_credentials(&mut tx, account, to).await?;
-        tx.execute(SET_VERSION, args![current + 1, account]).await?;
+        let next = current.max(tx.version_floor()) + 1;
+        tx.execute(SET_VERSION, args![next, account]).await?;
         tx.end_push(account, spared).await?;
         tx.end_logins(account).await?;
         tx.end_device_passwords(account).await?;
@@ -171,7 +172,7 @@ impl Accounts {
             .write_of_account(&mut tx, account, EventData::PasswordChanged)
             .await?;
         tx.commit().await?;
-        Ok(Some(current + 1))
+        Ok(Some(next))
     }
 
     /// Replaces credentials by stronger ones for the same password. Returns `false` and changes nothing if they are no

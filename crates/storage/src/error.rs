@@ -127,7 +127,7 @@ impl StorageError {
     pub(crate) fn is_not_primary(&self) -> bool {
         self.temporary_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
-                Some(error) => matches!(error.number(), 1047 | 1290 | 1836),
+                Some(error) => matches!(error.number(), 1047 | 1290 | 1792 | 1836),
                 None => error.code().as_deref() == Some("25006"),
             })
     }
@@ -257,6 +257,7 @@ fn classify_mysql(number: u16) -> ErrorClass {
         | 1226
         | 1290
         | 1317
+        | 1792
         | 1836
         | 1927
         | 2006

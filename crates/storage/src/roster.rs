@@ -76,6 +76,8 @@ pub struct RosterEdited {
     pub before: Option<RosterItem>,
     /// The item after the change.
     pub after: Option<RosterItem>,
+    /// The roster's version before the change.
+    pub previous_version: i64,
     /// The roster's version after the change.
     pub version: i64,
 }
@@ -208,7 +210,7 @@ impl Roster {
         let quota = quota.into();
         let jid = key(StaticText("the contact's address, in bytes,"), jid, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
-        let version = lock(&mut tx, account).await?;
+        let previous_version = lock(&mut tx, account).await?;
         let before = tx
             .row(GET, args![account, jid])
             .await?
@@ -223,9 +225,14 @@ impl Roster {
             RosterEdit::Remove => None,
         };
         if after == before {
-            return Ok(RosterEdited { before, after, version });
+            return Ok(RosterEdited {
+                before,
+                after,
+                previous_version,
+                version: previous_version,
+            });
         }
-        let version = version + 1;
+        let version = next_version(&mut tx, account, previous_version).await?;
         match &after {
             Some(item) => {
                 let groups = item.groups_text();
@@ -248,7 +255,12 @@ impl Roster {
         )
         .await?;
         tx.commit().await?;
-        Ok(RosterEdited { before, after, version })
+        Ok(RosterEdited {
+            before,
+            after,
+            previous_version,
+            version,
+        })
     }
 }
 
@@ -299,6 +311,19 @@ async fn lock(tx: &mut Transaction, account: AccountId) -> Result<i64, StorageEr
         .int(0)
 }
 
+/// Picks the version that follows `current`. The first change after a failover skips the versions that may have been
+/// lost, and clients that cached an earlier version get the whole roster.
+async fn next_version(tx: &mut Transaction, account: AccountId, current: i64) -> Result<i64, StorageError> {
+    let floor = first_version(account) + tx.version_floor();
+    if current >= floor {
+        return Ok(current + 1);
+    }
+    tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;
+    Ok(floor + 1)
+}
+
+const RAISE_FLOOR: &str = "UPDATE rosters SET floor_version = ? WHERE account_id = ? AND floor_version < ?";
+
 /// First roster version of an account. The ranges of accounts differ. So a client that has cached the roster of a
 /// deleted account gets the whole roster of a new account with the same name.
 pub(crate) fn first_version(account: AccountId) -> i64 {
@@ -316,11 +341,7 @@ async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, versi
     let surplus = tx.row(SURPLUS, args![account, Roster::MAX_REMOVED]).await?;
     if let Some(floor) = surplus.map(|row| row.int(0)).transpose()? {
         tx.execute(TRIM, args![account, floor]).await?;
-        tx.execute(
-            "UPDATE rosters SET floor_version = ? WHERE account_id = ?",
-            args![floor, account],
-        )
-        .await?;
+        tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;
     }
     Ok(())
 }

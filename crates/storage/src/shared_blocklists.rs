@@ -108,7 +108,8 @@ impl Blocklist {
             if lists.map_or(Ok(0), |row| row.int(0))? >= i64::from(max_lists) {
                 return Ok(false);
             }
-            tx.execute(ADD, args![version, version, service, node, host]).await?;
+            let id = tx.version_floor() + version;
+            tx.execute(ADD, args![id, version, service, node, host]).await?;
         }
         self.commit_change(tx).await?;
         Ok(true)

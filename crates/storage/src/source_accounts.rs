@@ -133,8 +133,12 @@ impl Accounts {
                 )
             };
         }
-        const END: [&str; 5] = [
-            own!("UPDATE accounts SET credentials_version = credentials_version + 1", ""),
+        const OUTDATE: &str = own!(
+            "UPDATE accounts SET credentials_version = \
+             CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1",
+            ""
+        );
+        const END: [&str; 4] = [
             own!("DELETE FROM tokens WHERE account_id IN (SELECT id FROM accounts", ")"),
             own!(
                 "DELETE FROM push_services WHERE account_id IN (SELECT id FROM accounts",
@@ -151,6 +155,8 @@ impl Accounts {
         ];
         let change = async {
             let mut tx = self.db.begin().await?;
+            let floor = tx.version_floor();
+            tx.execute(OUTDATE, args![floor, floor, host.get(), source]).await?;
             for statement in END {
                 tx.execute(statement, args![host.get(), source]).await?;
             }
@@ -210,8 +216,10 @@ impl Transaction {
 
     /// Lets logins that are under way fail: they can no longer bind a resource, or get a token or a device password.
     pub(crate) async fn outdate_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const NEXT: &str = "UPDATE accounts SET credentials_version = credentials_version + 1 WHERE id = ?";
-        self.execute(NEXT, args![account]).await.map(|_| ())
+        const NEXT: &str = "UPDATE accounts SET credentials_version = \
+             CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1 WHERE id = ?";
+        let floor = self.version_floor();
+        self.execute(NEXT, args![floor, floor, account]).await.map(|_| ())
     }
 
     /// Deletes a roster that has only requests of others. Returns them together with `contacts`.

@@ -96,6 +96,7 @@ impl Storage {
     pub async fn open(options: &Options) -> Result<Self, StorageError> {
         let db = Db::connect(options).await?;
         migrate::run(&db, options.clock.now_micros()).await?;
+        db.enforce_epoch().await?;
         let clock = Arc::clone(&options.clock);
         let ids = Arc::new(LogClock::new(Arc::clone(&clock), options.node));
         log::observe_last(&db, &ids, clock.now_micros()).await?;

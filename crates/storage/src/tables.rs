@@ -113,6 +113,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "cluster_node": Volatile,
     "cluster_outages": Volatile,
     "server_ids": Volatile,
+    "database_epoch": Volatile,
     "node_history": Volatile,
     "trace_blocks": Volatile,
     "trace_notes": Volatile,

@@ -302,7 +302,10 @@ impl Cluster {
 async fn remember_id(tx: &mut Transaction, id: i64, server_key: &str) -> Result<(), StorageError> {
     const FORGET: &str = "DELETE FROM server_ids WHERE id = ? OR id <= ?";
     const REMEMBER: &str = "INSERT INTO server_ids (id, server_key) VALUES (?, ?)";
-    tx.execute(FORGET, args![id, id - REMEMBERED_IDS]).await?;
+    const SURPLUS: &str = "SELECT id FROM server_ids ORDER BY id DESC LIMIT 1 OFFSET ?";
+    let surplus = tx.row(SURPLUS, args![REMEMBERED_IDS]).await?;
+    let surplus = surplus.map_or(Ok(0), |row| row.int(0))?;
+    tx.execute(FORGET, args![id, surplus]).await?;
     tx.execute(REMEMBER, args![id, server_key]).await?;
     Ok(())
 }

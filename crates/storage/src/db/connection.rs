@@ -124,6 +124,15 @@ impl Connection {
         }
     }
 
+    /// Keeps a connection to a standby from writing once that standby is promoted.
+    pub(super) async fn make_read_only(&mut self) -> Result<(), sqlx::Error> {
+        match self {
+            Self::Sqlite(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
+            Self::Postgres { .. } => self.script("SET default_transaction_read_only = on").await,
+            Self::Mysql(_) => self.script("SET SESSION TRANSACTION READ ONLY").await,
+        }
+    }
+
     /// The script that starts a transaction.
     pub(super) fn begin_script(&self) -> &'static str {
         match self {

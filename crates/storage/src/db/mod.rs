@@ -10,6 +10,7 @@ mod connect;
 mod connection;
 mod connection_health;
 pub(crate) mod encryption;
+mod epoch;
 mod long_transaction;
 mod many_rows;
 mod notify;

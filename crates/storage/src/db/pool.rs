@@ -3,6 +3,7 @@
 //! The pool of sqlx is not used. It knows only one host, hides why a connection was refused, and pings each connection
 //! after use, which doubles the round trips. Here a connection is tested only if it may be broken.
 
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -172,6 +173,13 @@ impl Pool {
         self.0.is_closed()
     }
 
+    /// Closes the idle connections cleanly. The pool opens new ones on demand.
+    pub(super) async fn close_idle(&self) {
+        for slot in self.0.retain(|_, _| false).removed {
+            let _ = timeout(TEST_TIMEOUT, slot.connection.close()).await;
+        }
+    }
+
     /// Closes the connections. Waits a moment for those that are in use. Later statements fail.
     pub(super) async fn close(&self) {
         let mut slots = Vec::new();
@@ -287,7 +295,22 @@ impl Pooled {
         if slot.state != State::Unusable {
             slot.state = State::InTransaction;
         }
-        self.script(script).await
+        let pool = self.pool.clone();
+        match pool.source() {
+            Source::Server(primary) if self.has_pooler() && primary.epoch.is_enforced() => {
+                let begin = primary.epoch.begin_pooled(self.connection(), script);
+                let result = match pool.0.manager().health.within(begin).await {
+                    Ok(false) => {
+                        primary.give_up(self.slot().generation);
+                        // Callers retry a broken connection on a new one.
+                        Err(sqlx::Error::Io(io::Error::other("the pooler has switched to another server")).into())
+                    }
+                    result => result.map(drop),
+                };
+                self.finish(result)
+            }
+            Source::Server(_) | Source::Sqlite(_) => self.script(script).await,
+        }
     }
 
     /// Commits the transaction, with a timeout.

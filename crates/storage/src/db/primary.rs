@@ -21,6 +21,7 @@ use tracing::warn;
 use super::commit_marks::CommitMarks;
 use super::connection::Connection;
 use super::connection_health::ConnectionHealth;
+use super::epoch::Epoch;
 use super::{Db, args, encryption};
 use crate::StorageError;
 pub(crate) use endpoint::Endpoint;
@@ -47,6 +48,7 @@ pub(crate) struct Primary {
     generation: watch::Sender<u64>,
     health: Arc<ConnectionHealth>,
     pub(crate) marks: CommitMarks,
+    pub(super) epoch: Epoch,
 }
 
 #[derive(Default)]
@@ -76,6 +78,7 @@ impl Primary {
             generation: watch::Sender::new(0),
             health: Arc::clone(health),
             marks: CommitMarks::default(),
+            epoch: Epoch::default(),
         }
     }
 
@@ -170,6 +173,9 @@ impl Primary {
             found.connection.configure().await?;
             if found.is_writable {
                 self.marks.check(&mut found.connection, &self.health).await?;
+                self.epoch.admit(&mut found.connection, found.is_galera).await?;
+            } else {
+                found.connection.make_read_only().await?;
             }
             Ok((self.choose(&found)?, found.connection))
         };

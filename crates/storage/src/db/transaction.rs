@@ -13,6 +13,7 @@ use crate::StorageError;
 pub(crate) struct Transaction {
     pub(crate) connection: Pooled,
     stats: Arc<QueryStats>,
+    version_floor: i64,
 }
 
 /// The place where a check reads: outside a transaction for an early answer, and inside one for the decision.
@@ -36,7 +37,14 @@ impl Transaction {
         Self {
             connection,
             stats: Arc::clone(&db.stats),
+            version_floor: db.primary().map_or(0, |primary| primary.epoch.version_floor()),
         }
+    }
+
+    /// Lower bound for new version numbers. It exceeds the versions that a failover may have lost, which clients and
+    /// sessions may still hold. Always 0 on SQLite.
+    pub(crate) fn version_floor(&self) -> i64 {
+        self.version_floor
     }
 
     /// Runs a statement and returns the number of affected rows.

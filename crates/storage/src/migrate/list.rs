@@ -69,6 +69,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(20, "backups", "0020_backups.sql", needs HEARTH_0_1_0),
     migration!(21, "self tests", "0021_self_tests.sql", needs HEARTH_0_1_0),
     migration!(22, "people", "0022_people.sql", needs HEARTH_0_1_0),
+    migration!(23, "database epoch", "0023_database_epoch.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

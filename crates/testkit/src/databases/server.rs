@@ -215,6 +215,21 @@ impl Server {
         self.command("unfreeze", "unfrozen")
     }
 
+    /// Takes a crash-consistent copy of the data while the server keeps its connections.
+    pub fn save_snapshot(&mut self) -> Result<()> {
+        self.freeze()?;
+        copy_directory(&self.instance.data, &self.instance.directory.join("snapshot"))?;
+        self.unfreeze()
+    }
+
+    /// Restarts the server without the commits since [`Server::save_snapshot`], like a failover to a lagging replica.
+    pub fn revert_to_snapshot(&mut self) -> Result<()> {
+        self.pause()?;
+        std::fs::remove_dir_all(&self.instance.data)?;
+        copy_directory(&self.instance.directory.join("snapshot"), &self.instance.data)?;
+        self.resume()
+    }
+
     fn command(&mut self, command: &str, expected: &str) -> Result<()> {
         let commands = self.commands.as_mut().context("the supervisor has ended")?;
         writeln!(commands, "{command}").context("the supervisor has ended")?;
@@ -339,4 +354,10 @@ fn id(args: &[&str]) -> Result<u32> {
     text.trim()
         .parse()
         .with_context(|| format!("there is no such user: id {args:?}"))
+}
+
+fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(from).arg(to);
+    Instance::run(copy)
 }

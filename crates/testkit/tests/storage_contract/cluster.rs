@@ -358,9 +358,15 @@ async fn an_old_id_still_leads_to_its_server(g: Fixture) {
         assert_eq!(key(id).await.as_deref(), Some(expected), "{id}");
     }
     assert_eq!(key(second + 1).await, None);
-    // Only the ids of the last starts are remembered.
-    let much_later = first + 10_000;
-    cluster.register_as(much_later, &server("three", &[])).await.unwrap();
+    // A gap in the IDs, as after a failover, expires nothing.
+    cluster.register_as(50_000, &server("three", &[])).await.unwrap();
+    assert_eq!(key(first).await.as_deref(), Some("one"));
+
+    // Only the IDs of the last 10,000 starts are remembered.
+    let starts: Vec<_> = (50_001..59_998).map(|id| format!("({id}, 'three')")).collect();
+    let add = format!("INSERT INTO server_ids (id, server_key) VALUES {}", starts.join(", "));
+    g.database.execute(&add).await.unwrap();
+    cluster.register_as(60_000, &server("three", &[])).await.unwrap();
     assert_eq!(key(first).await, None);
     assert_eq!(key(other).await.as_deref(), Some("two"));
 }

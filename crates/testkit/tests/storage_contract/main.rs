@@ -44,6 +44,7 @@ mod invitations;
 mod log;
 mod logins;
 mod lookalikes;
+mod lost_commits;
 mod new_accounts;
 mod node_history;
 mod processes;

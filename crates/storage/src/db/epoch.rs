@@ -1,0 +1,211 @@
+//! Keeps IDs unique when the database loses commits.
+//!
+//! **Invariant:** no write reaches a database server process until every ID sequence has been advanced for it.
+//!
+//! A promoted asynchronous standby would reissue the IDs of the rows it never received, and whatever still refers to a
+//! lost row (a queued message, a running room, a client's roster cache) would then refer to a stranger's. Nothing may be
+//! left that remembers the loss, so this module does not try to detect one. Commits can only be lost when the server
+//! process (the *instance*) changes, and each such change starts a new *epoch*:
+//!
+//! 1. Every new connection compares its instance with the one recorded in `database_epoch`.
+//! 2. If they differ, one transaction records the new instance and advances all sequences. Other connections wait for
+//!    its row lock.
+//! 3. Connections that can outlive a promotion are handled separately: those to a standby are made read-only, and those
+//!    through a pooler check the instance whenever they begin a transaction.
+//!
+//! The gap is random because a second failover may lose the transaction of step 2 as well.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use sqlx::AssertSqlSafe;
+
+use super::connection::{Connection, Wanted};
+use super::{Db, Sql, args};
+use crate::StorageError;
+
+/// Every column whose values the database generates, as `(table, column)`. The storage contract checks this list against
+/// the schema.
+const GENERATED_COLUMNS: &[(&str, &str)] = &[
+    ("hosts", "id"),
+    ("accounts", "id"),
+    ("tokens", "id"),
+    ("devices", "id"),
+    ("push_services", "id"),
+    ("pubsub_nodes", "id"),
+    ("pubsub_items", "ordinal"),
+    ("roster_groups", "id"),
+    ("invitations", "id"),
+    ("rooms", "id"),
+    ("room_visits", "id"),
+    ("past_room_visits", "id"),
+    ("property_changes", "id"),
+];
+
+/// Smallest gap between the IDs of two epochs. With the random part, IDs stay exact in JSON (below 2⁵³) for more than a
+/// million epochs.
+const MIN_GAP: i64 = 1 << 30;
+
+/// SQL expressions that identify the instance. PostgreSQL's is NULL on a standby.
+const POSTGRES_INSTANCE: &str =
+    "CASE WHEN NOT pg_is_in_recovery() THEN CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS text) END";
+/// The upper bits of `UUID_SHORT()` hold the server's start time.
+const MYSQL_INSTANCE: &str = "CAST(CONCAT(@@server_id, ':', UUID_SHORT() >> 24) AS BINARY)";
+/// Galera replicates synchronously and accepts writes on every member, so the whole cluster counts as one instance.
+const GALERA_INSTANCE: &str = "'galera'";
+
+/// This process's view of the current epoch.
+#[derive(Default)]
+pub(super) struct Epoch {
+    /// Unset until the schema is migrated, and in processes that only inspect or restore the database.
+    is_enforced: AtomicBool,
+    current: Mutex<Recorded>,
+}
+
+/// The row of `database_epoch`.
+#[derive(Default)]
+struct Recorded {
+    instance: String,
+    version_floor: i64,
+}
+
+impl Db {
+    /// Enforces the invariant from now on. Call it after the migrations and before any other write.
+    pub(crate) async fn enforce_epoch(&self) -> Result<(), StorageError> {
+        let Some(primary) = self.primary() else {
+            return Ok(());
+        };
+        primary.epoch.is_enforced.store(true, Ordering::Release);
+        self.pool.close_idle().await;
+        primary.give_up(primary.generation());
+        self.pool.acquire().await.map(drop)
+    }
+}
+
+impl Epoch {
+    pub(super) fn is_enforced(&self) -> bool {
+        self.is_enforced.load(Ordering::Acquire)
+    }
+
+    /// See [`super::Transaction::version_floor`].
+    pub(super) fn version_floor(&self) -> i64 {
+        self.current.lock().version_floor
+    }
+
+    /// Prepares a new connection to a writable server, starting a new epoch if the instance has changed.
+    pub(super) async fn admit(&self, connection: &mut Connection, is_galera: bool) -> Result<(), StorageError> {
+        if !self.is_enforced() {
+            return Ok(());
+        }
+        let instance = match connection {
+            Connection::Sqlite(_) => return Ok(()),
+            Connection::Postgres { .. } => POSTGRES_INSTANCE,
+            Connection::Mysql(_) if is_galera => GALERA_INSTANCE,
+            Connection::Mysql(_) => MYSQL_INSTANCE,
+        };
+
+        let (mut recorded, actual) = read(connection, instance, "").await?;
+        if recorded.instance != actual {
+            recorded = start_epoch(connection, instance).await?;
+        }
+        *self.current.lock() = recorded;
+        Ok(())
+    }
+
+    /// Begins a transaction through a pooler with `script`. Returns `false` if the pooler has switched to a primary that
+    /// this process has not admitted. The check shares the round trip of `BEGIN`.
+    pub(super) async fn begin_pooled(&self, connection: &mut Connection, script: &str) -> Result<bool, sqlx::Error> {
+        let script = AssertSqlSafe(format!("{script}; SELECT {POSTGRES_INSTANCE}"));
+        let row = connection.first_row(script).await?;
+        Ok(match row.map(|row| row.maybe_text(0)) {
+            Some(Ok(Some(instance))) => instance == self.current.lock().instance,
+            // A transaction that begins on a standby stays read-only.
+            Some(Ok(None)) => true,
+            Some(Err(_)) | None => false,
+        })
+    }
+}
+
+/// Reads the recorded epoch and the actual instance.
+async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result<(Recorded, String), StorageError> {
+    let sql = format!("SELECT instance, version_floor, {instance} FROM database_epoch WHERE id = 1 {lock}");
+    let row = connection.first_row(AssertSqlSafe(sql)).await?;
+    let row = row.ok_or_else(|| StorageError::corrupt("the table database_epoch is empty"))?;
+    let recorded = Recorded {
+        instance: row.text(0)?,
+        version_floor: row.int(1)?,
+    };
+    Ok((recorded, row.maybe_text(2)?.unwrap_or_default()))
+}
+
+/// Records the actual instance and advances the sequences, unless another connection got there first.
+async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Recorded, StorageError> {
+    const RECORD: &str = "UPDATE database_epoch SET instance = ?, version_floor = ? WHERE id = 1";
+    const SKIP_NODE_IDS: &str = "UPDATE cluster SET next_node_id = next_node_id + ? WHERE id = 1";
+    connection.script(connection.begin_script()).await?;
+    let (mut recorded, actual) = read(connection, instance, "FOR UPDATE").await?;
+
+    if recorded.instance != actual {
+        let is_first = recorded.instance.is_empty();
+        // An upgraded or restored database may have lost commits earlier. Only a new one has issued no IDs.
+        if !is_first || connection.first_row("SELECT 1 FROM hosts LIMIT 1").await?.is_some() {
+            recorded.version_floor = advance_sequences(connection).await?;
+        }
+        if !is_first {
+            connection
+                .query(Sql::from(SKIP_NODE_IDS), args![node_id_gap()], Wanted::Count)
+                .await?;
+        }
+        recorded.instance = actual;
+        let values = args![recorded.instance.as_str(), recorded.version_floor];
+        connection.query(Sql::from(RECORD), values, Wanted::Count).await?;
+    }
+
+    connection.script("COMMIT").await?;
+    Ok(recorded)
+}
+
+/// Advances all sequences in one round trip. Returns the new position of the first, which serves as the version floor
+/// because backups preserve it.
+async fn advance_sequences(connection: &mut Connection) -> Result<i64, StorageError> {
+    let gap = MIN_GAP + i64::from(u32::from_be_bytes(secure_random::bytes()));
+    let is_mysql = matches!(connection, Connection::Mysql(_));
+    let advance = if is_mysql { advance_mysql } else { advance_postgres };
+
+    let mut script: String = GENERATED_COLUMNS
+        .iter()
+        .map(|(table, column)| advance(table, column, gap))
+        .collect();
+    if is_mysql {
+        script = format!("SET foreign_key_checks = 0; {script} SET foreign_key_checks = 1");
+    }
+    let position = connection.first_row(AssertSqlSafe(script)).await?;
+    position
+        .ok_or_else(|| StorageError::corrupt("an ID sequence is missing"))?
+        .int(0)
+}
+
+fn advance_postgres(table: &str, column: &str, gap: i64) -> String {
+    let sequence = format!("pg_get_serial_sequence('{table}', '{column}')");
+    format!("SELECT setval({sequence}, nextval({sequence}) + {gap});")
+}
+
+/// Reads and moves the counter with placeholder rows that no other transaction sees. `ALTER TABLE … AUTO_INCREMENT` would
+/// commit implicitly, and would wait for any dump that is running on the promoted replica.
+fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
+    format!(
+        "INSERT IGNORE INTO {table} () VALUES (); \
+         SET @id = IF(ROW_COUNT() = 1, LAST_INSERT_ID(), NULL); \
+         DELETE FROM {table} WHERE {column} = @id; \
+         INSERT IGNORE INTO {table} ({column}) VALUES (@id + {gap}); \
+         DELETE FROM {table} WHERE {column} = @id + {gap}; \
+         SELECT CAST(@id + {gap} AS SIGNED);"
+    )
+}
+
+/// Administrators read node IDs, so their gap is smaller. Stanza IDs contain a node ID's low 12 bits, which advance by only
+/// 100 so that they do not wrap around to those of a running node.
+fn node_id_gap() -> i64 {
+    let [random] = secure_random::bytes();
+    ((4 + i64::from(random)) << 12) + 100
+}

@@ -1,0 +1,111 @@
+//! No ID or version is issued twice, even if the database loses commits and no process remembers them.
+
+use std::collections::BTreeMap;
+
+use storage::{AccountId, HostId, Options, PushDevice, RosterItem, RosterSince, Storage};
+use testkit::databases::{Durability, Kind, Server};
+
+use crate::fixture::credentials;
+
+/// How many IDs of each kind the database could have lost without a collision.
+const LOST_IDS: i64 = 10_000;
+
+#[tokio::test]
+async fn postgres_never_reuses_lost_ids() {
+    never_reuses_lost_ids(Kind::Postgres).await;
+}
+
+#[tokio::test]
+async fn mysql_never_reuses_lost_ids() {
+    never_reuses_lost_ids(Kind::Mysql).await;
+}
+
+/// What happens to Hearth's processes during the failover.
+#[derive(Debug, Clone, Copy)]
+enum Nodes {
+    KeepRunning,
+    Restart,
+}
+
+async fn never_reuses_lost_ids(kind: Kind) {
+    let mut server = Server::start(kind, Durability::Full).unwrap();
+    let options = Options::new(server.url());
+    let mut storage = Storage::open(&options).await.unwrap();
+    let host = storage.hosts().seed(&["capulet.example"]).await.unwrap()[0].id;
+    let juliet = create_account(&storage, host, "juliet").await;
+    // Both rounds return to this state, so the second also loses whatever the first did to recover.
+    server.save_snapshot().unwrap();
+    let original = issue_ids(&storage, host, juliet).await;
+    let mut previous = original.clone();
+
+    for nodes in [Nodes::KeepRunning, Nodes::Restart] {
+        match nodes {
+            Nodes::KeepRunning => server.revert_to_snapshot().unwrap(),
+            Nodes::Restart => {
+                storage.close().await.unwrap();
+                server.revert_to_snapshot().unwrap();
+                storage = Storage::open(&options).await.unwrap();
+            }
+        }
+
+        let issued = issue_ids(&storage, host, juliet).await;
+        for (name, id) in &issued {
+            assert!(
+                *id > original[name] + LOST_IDS,
+                "{nodes:?}: {name} {id} follows {}",
+                original[name]
+            );
+        }
+        assert_ne!(issued["account"], previous["account"], "{nodes:?}");
+        let since_lost = storage
+            .roster()
+            .since(juliet, previous["roster version"])
+            .await
+            .unwrap();
+        assert!(matches!(since_lost, RosterSince::Whole), "{nodes:?}: {since_lost:?}");
+        assert_eq!(storage.hosts().list().await.unwrap().len(), 1);
+        previous = issued;
+    }
+
+    let another_node = Storage::open(&options).await.unwrap();
+    let next = create_account(&another_node, host, "nurse").await;
+    assert_eq!(next.get(), previous["account"] + 1, "IDs are skipped once per failover");
+}
+
+/// Returns the latest value of each kind, including that of every generated column in the schema.
+async fn issue_ids(storage: &Storage, host: HostId, juliet: AccountId) -> BTreeMap<String, i64> {
+    let account = create_account(storage, host, "romeo").await;
+    let node = storage.cluster().take_number().await.unwrap();
+    let contact = RosterItem {
+        jid: "romeo@capulet.example".to_owned(),
+        listed: true,
+        ..RosterItem::default()
+    };
+    let roster_version = storage.roster().upsert(juliet, contact, 9).await.unwrap();
+    let device = PushDevice {
+        resource: "phone",
+        client: "",
+    };
+    let credentials_version = storage
+        .accounts()
+        .change_own_credentials(juliet, 0, &device, &credentials(2))
+        .await;
+
+    let snapshot = storage.backups().snapshot(true).await.unwrap();
+    let mut ids = snapshot.info().last_ids.clone();
+    assert!(ids.contains_key("rooms"));
+    ids.insert("account".to_owned(), account.get());
+    ids.insert("node".to_owned(), node.try_into().unwrap());
+    ids.insert("roster version".to_owned(), roster_version);
+    ids.insert("credentials version".to_owned(), credentials_version.unwrap().unwrap());
+    ids
+}
+
+async fn create_account(storage: &Storage, host: HostId, name: &str) -> AccountId {
+    storage
+        .accounts()
+        .create(host, name, &credentials(1))
+        .await
+        .unwrap()
+        .unwrap()
+}
