@@ -1,6 +1,6 @@
 //! A standby that could not take over is reported before it is needed.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use testkit::databases::PostgresPair;
@@ -10,7 +10,7 @@ use tests::support::{
 };
 use tokio::task::block_in_place;
 
-use crate::{TIMEOUT, acked_messages::AckClient, fleet::Fleet};
+use crate::{TIMEOUT, acked_messages::AckClient, failover::jid, fleet::Fleet, person::make_contacts};
 
 fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
     let printed = fleet.run(1, &["check"])?;
@@ -66,5 +66,69 @@ async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up()
 
     block_in_place(|| pair.standby().resume())?;
     romeo.expect_acknowledged(TIMEOUT).await?;
+    fleet.finish()
+}
+
+/// Ways in which a commit that waits for its standby becomes visible on the primary alone.
+#[derive(Debug, Clone, Copy)]
+enum Interruption {
+    PrimaryRestarts,
+    BackendIsTerminated,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commit_retried_after_a_restart_is_not_acknowledged_before_replication() -> Result<()> {
+    interrupt_commit(Interruption::PrimaryRestarts).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commit_retried_after_a_disconnect_is_not_acknowledged_before_replication() -> Result<()> {
+    interrupt_commit(Interruption::BackendIsTerminated).await
+}
+
+async fn interrupt_commit(interruption: Interruption) -> Result<()> {
+    const MESSAGE_WAITS: &str = "SELECT COUNT(*) > 0 FROM pg_stat_activity JOIN pg_locks USING (pid) \
+                                 WHERE wait_event = 'SyncRep' AND relation = 'message_log'::regclass";
+    const TERMINATE: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    const STORED: &str = "SELECT COUNT(*) FROM message_log";
+    /// Several of the writer's retry intervals.
+    const RETRIES: Duration = Duration::from_secs(6);
+    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo", "juliet"])?;
+    make_contacts(fleet.address(1)?, &["romeo", "juliet"]).await?;
+    let before_login = UNIX_EPOCH.elapsed()?.as_micros();
+    let mut romeo = AckClient::go_online(fleet.address(1)?, "romeo", "phone").await?;
+    // The login shares the writer with messages, and must not be the commit that gets stuck.
+    romeo.send_tracked(&jid("juliet")?).await;
+    romeo.expect_acknowledged(TIMEOUT).await?;
+    let logged_in = format!("SELECT last_login >= {before_login} FROM accounts WHERE localpart = 'romeo'");
+    block_in_place(|| pair.primary().wait_for(&logged_in, "t"))?;
+
+    block_in_place(|| pair.standby().kill())?;
+    romeo.send_tracked(&jid("juliet")?).await;
+    block_in_place(|| {
+        let primary = pair.primary();
+        primary.wait_for(MESSAGE_WAITS, "t")?;
+        match interruption {
+            Interruption::PrimaryRestarts => primary.pause().and_then(|()| primary.resume()),
+            Interruption::BackendIsTerminated => primary.query(TERMINATE).map(drop),
+        }
+    })?;
+    let early = romeo.expect_acknowledged(RETRIES).await;
+    ensure!(early.is_err(), "acknowledged although no standby has the message");
+
+    block_in_place(|| {
+        pair.primary().kill()?;
+        pair.standby().resume()?;
+        pair.promote()
+    })?;
+    romeo.expect_acknowledged(TIMEOUT).await?;
+    let stored = pair.primary().query(STORED)?;
+    ensure!(
+        stored == "4",
+        "expected two messages in two archives, found {stored} rows"
+    );
     fleet.finish()
 }

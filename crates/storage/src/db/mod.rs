@@ -131,12 +131,25 @@ impl Db {
                 Err(error) => break Err(error),
             };
             match query_alone(&mut connection, sql, args, wanted).await {
+                Err(error) if error.is_broken_connection() && wanted == Wanted::Count && pool.needs_barrier() => {
+                    drop(connection);
+                    break self.retry_write(sql, args).await;
+                }
                 Err(error) if error.is_broken_connection() && may_retry => may_retry = false,
                 result => break result,
             }
         };
         self.stats.took(sql.standard(), started);
         result
+    }
+
+    /// Repeats an idempotent write whose first attempt may have been committed without being replicated.
+    async fn retry_write(&self, sql: Sql, args: &[Value<'_>]) -> Result<Answer, StorageError> {
+        let mut tx = self.begin().await?;
+        let answer = tx.connection.query(sql, args, Wanted::Count).await?;
+        tx.replication_barrier().await?;
+        tx.connection.commit().await?;
+        Ok(answer)
     }
 
     /// Starts a transaction. If it is dropped without [`Transaction::commit`], it is rolled back.

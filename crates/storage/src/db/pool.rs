@@ -112,6 +112,15 @@ impl Pool {
         &self.0.manager().source
     }
 
+    /// Whether retried writes need a [replication barrier](super::Transaction::replication_barrier). The lease rules
+    /// tolerate lost commits, and a renewal must not hold a lock between round trips.
+    pub(super) fn needs_barrier(&self) -> bool {
+        match self.source() {
+            Source::Sqlite(_) => false,
+            Source::Server(primary) => primary.epoch.is_enforced() && self.0.manager().purpose != Purpose::Cluster,
+        }
+    }
+
     /// Waits for a connection. If a database server gives none, the error has its reason.
     #[crate::boxed]
     pub(crate) async fn acquire(&self) -> Result<Pooled, StorageError> {

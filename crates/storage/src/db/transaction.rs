@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::connection::{Answer, Wanted};
 use super::pool::Pooled;
-use super::{Db, QueryStats, Row, Sql, Value, audit_scope, check_texts};
+use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, check_texts};
 use crate::StorageError;
 
 /// A transaction on any of the three databases. PostgreSQL and MySQL use READ COMMITTED. To keep others from changing a
@@ -69,6 +69,15 @@ impl Transaction {
     /// Reads the first row, if any.
     pub(crate) async fn row(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Option<Row>, StorageError> {
         Ok(self.rows(sql, args).await?.into_iter().next())
+    }
+
+    /// Makes the commit wait until synchronous standbys have everything that this transaction has read.
+    ///
+    /// An interrupted commit can become visible on the primary before it is replicated. A retry then finds its work done,
+    /// and a transaction that writes nothing does not wait for replication. Call this last: it locks a global row.
+    pub(crate) async fn replication_barrier(&mut self) -> Result<(), StorageError> {
+        const WRITE: &str = "UPDATE database_epoch SET barriers = barriers + 1 WHERE id = 1";
+        self.execute(WRITE, args![]).await.map(drop)
     }
 
     /// Commits the transaction. If it belongs to an administrative action, it also marks the audit entry.

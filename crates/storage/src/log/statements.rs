@@ -14,12 +14,15 @@ use crate::{AccountId, NewEvent, StorageError};
 pub(super) struct Statements {
     db: Db,
     sized: Sized,
+    /// Whether a failed attempt may have committed. The next transaction then includes a replication barrier.
+    is_in_doubt: bool,
 }
 
 impl Statements {
     pub(super) fn new(db: Db) -> Self {
         Self {
             sized: Sized::new(),
+            is_in_doubt: false,
             db,
         }
     }
@@ -29,9 +32,9 @@ impl Statements {
         self.db.kind().is_shared()
     }
 
-    /// Writes rows, events and notes in one transaction.
+    /// Writes rows, events and notes in one transaction. A single row that an earlier attempt has stored is a success.
     pub(super) async fn write(
-        &self,
+        &mut self,
         rows: &[StoredMessage],
         events: &[NewEvent],
         notes: &Notes,
@@ -46,7 +49,20 @@ impl Statements {
             .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
         {
             // The connection was probably lost while it was idle.
+            self.is_in_doubt = true;
             result = self.try_write(rows, events, notes).await;
+        }
+        if let (Err(conflict @ StorageError::Conflict(_)), [row], []) = (&result, rows, events)
+            && notes.is_empty()
+        {
+            result = match self.confirm_stored(row).await {
+                Ok(false) => Err(conflict.clone()),
+                confirmed => confirmed.map(drop),
+            };
+        }
+        match &result {
+            Ok(()) => self.is_in_doubt = false,
+            Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
         }
         self.db.stats.took("a commit of the message log", started);
         let archived = rows.iter().rfind(|row| row.is_archived);
@@ -58,7 +74,7 @@ impl Statements {
 
     /// Uses one statement if that is enough. `BEGIN` and `COMMIT` would each cost a round trip.
     async fn try_write(&self, rows: &[StoredMessage], events: &[NewEvent], notes: &Notes) -> Result<(), StorageError> {
-        if !events.is_empty() {
+        if !events.is_empty() || self.is_in_doubt {
             return self.write_transaction(rows, events, notes).await;
         }
         if rows.is_empty() && !notes.are_about_messages() && (1..=AT_ONCE).contains(&notes.seen.len()) {
@@ -113,15 +129,25 @@ impl Statements {
         for account in &notes.forgotten {
             tx.delete_log(*account).await?;
         }
+        if self.is_in_doubt {
+            tx.replication_barrier().await?;
+        }
         tx.commit().await
     }
 
-    /// Whether the log has this row with the same content, delivered or not.
-    pub(super) async fn is_written(&self, row: &StoredMessage) -> Result<bool, StorageError> {
+    /// Whether the log has this row with the same content, delivered or not. If so, waits until it is replicated.
+    async fn confirm_stored(&self, row: &StoredMessage) -> Result<bool, StorageError> {
         let (kind, number) = row.owner.columns();
-        let found = self.db.row(GET, args![row.id, kind, number]).await?;
+        // One transaction, so that no failover can come between the read and the barrier.
+        let mut tx = self.db.begin().await?;
+        let found = tx.row(GET, args![row.id, kind, number]).await?;
         let found = found.map(|found| StoredMessage::read(row.owner, &found)).transpose()?;
-        Ok(found.is_some_and(|found| found.peer == row.peer && found.stanza == row.stanza))
+        if !found.is_some_and(|found| found.peer == row.peer && found.stanza == row.stanza) {
+            return Ok(false);
+        }
+        tx.replication_barrier().await?;
+        tx.commit().await?;
+        Ok(true)
     }
 }
 

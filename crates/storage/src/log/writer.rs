@@ -124,14 +124,7 @@ impl Writer {
                 appends: batch.appends.split_to(1),
                 ..Batch::default()
             };
-            let mut result = self.persist(&mut one).await;
-            if let (Err(StorageError::Conflict(_)), [row]) = (&result, one.appends.rows()) {
-                result = self
-                    .statements
-                    .is_written(row)
-                    .await
-                    .and_then(|is_written| if is_written { Ok(()) } else { result });
-            }
+            let result = self.persist(&mut one).await;
             self.finish(one, &result);
         }
         if let Err(error) = self.persist(&mut batch).await {

@@ -180,7 +180,7 @@ impl Server {
     }
 
     /// Waits until a query has this result.
-    pub(super) fn wait_for(&self, sql: &str, expected: &str) -> Result<()> {
+    pub fn wait_for(&self, sql: &str, expected: &str) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         while !self.query(sql).is_ok_and(|result| result == expected) {
             ensure!(Instant::now() < deadline, "{sql} is not {expected}: see {}", self.log());
