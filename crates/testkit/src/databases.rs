@@ -3,14 +3,18 @@
 //! PostgreSQL and MariaDB come from Debian's packages. They run as an unprivileged user in a temporary directory and
 //! listen only on a socket in it. They end with the process that started them, even if it is killed.
 //!
+//! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select other binaries, as `cargo xtask test-databases` does.
+//!
 //! A test process starts its own server when it needs one. A test runner with one process per test starts a single
 //! [`Server`] for all of them and passes its address on: [`Kind::variable`] = [`Server::url`].
 
 mod fresh;
 mod mariadb;
+mod mysql;
 mod postgres;
 mod replicated;
 mod server;
+mod session;
 
 use std::fmt;
 
@@ -18,6 +22,7 @@ pub use fresh::{AccountsLock, TestDatabase, fresh};
 pub use postgres::copy_postgres;
 pub use replicated::{Galera, PostgresPair, start_pgbouncer};
 pub use server::{Durability, Network, Server};
+pub use session::Session;
 
 /// A kind of database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +31,7 @@ pub enum Kind {
     Sqlite,
     /// PostgreSQL.
     Postgres,
-    /// MariaDB, by the MySQL protocol.
+    /// MariaDB or MySQL.
     Mysql,
 }
 
@@ -50,6 +55,7 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Self::Sqlite => "SQLite",
             Self::Postgres => "PostgreSQL",
+            Self::Mysql if mysql::program("mysqld").is_some() => "MySQL",
             Self::Mysql => "MariaDB",
         })
     }

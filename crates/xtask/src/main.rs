@@ -1,5 +1,5 @@
 //! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `pictures`, `test`, `soak`, `cluster`,
-//! `web-client` and `package`.
+//! `test-databases`, `web-client` and `package`.
 
 mod cluster;
 mod command;
@@ -31,6 +31,9 @@ cargo xtask pictures         make the pictures of the README and the manual anew
 cargo xtask test [FILTER]…   run all tests, or those whose name, file or crate contains a FILTER; first installs what
                              they need: database servers and a terminal client from Debian (apt, as root or with
                              sudo), everything else in target/tools
+cargo xtask test-databases [FILTER]…
+                             run the storage contract, the stories and the paused-node fault on MySQL 8.4 and
+                             PostgreSQL 18, which micromamba installs from conda-forge into target/tools
 cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours;
                              without a FILTER, then fuzz
     --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
@@ -61,6 +64,7 @@ const TASKS: &[&str] = &[
     "manual",
     "pictures",
     "test",
+    "test-databases",
     "soak",
     "cluster",
     "web-client",
@@ -86,6 +90,7 @@ fn main() -> ExitCode {
         ["manual"] => status(manual::manual()),
         ["pictures"] => status(test::pictures()),
         ["test", filters @ ..] => status(test::test(filters)),
+        ["test-databases", filters @ ..] => status(test::test_databases(filters)),
         ["soak"] => status(test::soak(None, &[]).and_then(|has_passed| Ok(test::fuzz(&[])? && has_passed))),
         ["soak", "fuzz", targets @ ..] => status(test::fuzz(targets)),
         ["soak", "--from", commit, filters @ ..] => status(test::soak(Some(commit), filters)),

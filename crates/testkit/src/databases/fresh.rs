@@ -137,7 +137,7 @@ async fn execute(kind: Kind, url: &str, statement: String) -> Result<()> {
             let options: sqlx::mysql::MySqlConnectOptions = url.parse()?;
             let mut connection: MySqlConnection = options.disable_statement_logging().connect().await?;
             connection.execute(AssertSqlSafe(statement)).await?;
-            connection.close().await?;
+            close_mysql(connection).await;
         }
     }
     Ok(())
@@ -157,8 +157,13 @@ async fn remove(kind: Kind, server: &str, name: &str) -> Result<()> {
         // The connection may have ended meanwhile.
         let _ = connection.execute(AssertSqlSafe(format!("KILL {id}"))).await;
     }
-    connection.close().await?;
+    close_mysql(connection).await;
     execute(kind, server, format!("DROP DATABASE IF EXISTS {name}")).await
+}
+
+/// Ignores the result, because MySQL may hang up before the driver has sent its TLS `close_notify`.
+async fn close_mysql(connection: MySqlConnection) {
+    let _ = connection.close().await;
 }
 
 /// A database name that no other test, process or run uses.

@@ -5,12 +5,12 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::Durability;
 use super::server::Instance;
+use super::{Durability, mysql};
 
 pub(super) const SERVER: &str = "/usr/sbin/mariadbd";
 /// Leaves the time of writing to disk to the kernel. Otherwise each new table waits for the disk several times.
-const NO_SYNC: &str = "--innodb-flush-method=nosync";
+pub(super) const NO_SYNC: &str = "--innodb-flush-method=nosync";
 
 /// Creates the data directory. Returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
@@ -31,27 +31,30 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
             .arg(&data);
         Instance::run(install)?;
     }
-    let mut server = instance.command(Path::new(SERVER));
-    server
-        .args([
-            "--no-defaults",
-            "--skip-networking",
-            "--skip-log-bin",
-            "--max-connections=300",
-        ])
-        .arg(&data);
+    Ok(server_command(Path::new(SERVER), instance, durability))
+}
+
+/// The command that runs a server, with the options that MariaDB and MySQL share.
+pub(super) fn server_command(program: &Path, instance: &Instance, durability: Durability) -> Command {
+    let mut server = instance.command(program);
+    server.args(["--no-defaults", "--max-connections=300"]);
+    match instance.port {
+        Some(port) => server.arg("--bind-address=127.0.0.1").arg(format!("--port={port}")),
+        None => server.arg("--skip-networking"),
+    };
+    server.arg(format!("--datadir={}", instance.data.display()));
     server.arg(format!("--socket={}", socket(instance)));
     server.arg(format!("--pid-file={}", instance.directory.join("pid").display()));
     if durability == Durability::Relaxed {
         // 2: written at every commit, synced to disk once a second.
         server.args(["--innodb-flush-log-at-trx-commit=2", NO_SYNC]);
     }
-    Ok(server)
+    server
 }
 
 /// The command that checks whether the server accepts connections.
 pub(super) fn ping(instance: &Instance) -> Command {
-    let mut ping = Command::new("mariadb-admin");
+    let mut ping = Command::new(mysql::program("mysqladmin").unwrap_or_else(|| "mariadb-admin".into()));
     ping.args(["--no-defaults", "--user=root", "ping"])
         .arg(format!("--socket={}", socket(instance)));
     ping
@@ -59,7 +62,7 @@ pub(super) fn ping(instance: &Instance) -> Command {
 
 /// The command that runs statements.
 pub(super) fn client(instance: &Instance, sql: &str) -> Command {
-    let mut client = Command::new("mariadb");
+    let mut client = Command::new(mysql::program("mysql").unwrap_or_else(|| "mariadb".into()));
     client.args([
         "--no-defaults",
         "--user=root",

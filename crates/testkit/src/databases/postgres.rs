@@ -113,8 +113,11 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Path of a program of the newest installed version.
+/// Path of a program in `HEARTH_TEST_POSTGRES_BIN`, or else of the newest installed version.
 pub(super) fn program(name: &str) -> Result<PathBuf> {
+    if let Some(directory) = std::env::var_os("HEARTH_TEST_POSTGRES_BIN") {
+        return Ok(Path::new(&directory).join(name));
+    }
     let newest = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = newest
         .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Kind, mariadb, postgres};
+use super::{Kind, mariadb, mysql, postgres};
 
 /// Timeout for a start, which takes a second or two on an idle machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -95,10 +95,14 @@ impl Server {
     }
 
     fn start_on(kind: Kind, durability: Durability, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
-        let instance = Instance::new(kind, data, network)?;
-        let command = match kind {
-            Kind::Postgres => postgres::prepare(&instance, durability)?,
-            _ => mariadb::prepare(&instance, durability)?,
+        Self::launch(kind, Instance::new(kind, data, network)?, durability)
+    }
+
+    fn launch(kind: Kind, instance: Instance, durability: Durability) -> Result<Self> {
+        let command = match (kind, mysql::program("mysqld")) {
+            (Kind::Postgres, _) => postgres::prepare(&instance, durability)?,
+            (_, Some(mysqld)) => mysql::prepare(&mysqld, &instance, durability)?,
+            (_, None) => mariadb::prepare(&instance, durability)?,
         };
         let mut server = Self::supervise(kind, instance, &command)?;
         server.resume()?;
@@ -107,11 +111,16 @@ impl Server {
 
     /// Starts a PostgreSQL server on a port of the loopback address. Its limits are those of a new installation.
     pub fn start_on_port(port: u16) -> Result<Self> {
-        let instance = Instance::on_port(Kind::Postgres, port)?;
-        let command = postgres::prepare(&instance, Durability::Relaxed)?;
-        let mut server = Self::supervise(Kind::Postgres, instance, &command)?;
-        server.resume()?;
-        Ok(server)
+        Self::launch(
+            Kind::Postgres,
+            Instance::on_port(Kind::Postgres, port)?,
+            Durability::Relaxed,
+        )
+    }
+
+    /// Starts a MariaDB or MySQL server that listens on a loopback port as well as on the socket in [`Server::url`].
+    pub fn start_mysql_on_port(port: u16) -> Result<Self> {
+        Self::launch(Kind::Mysql, Instance::on_port(Kind::Mysql, port)?, Durability::Relaxed)
     }
 
     /// Starts the supervisor of a server, but not the server.

@@ -16,8 +16,9 @@ pub(super) struct Databases {
 }
 
 /// Starts the servers. If one does not start, the tests that need it fail and say why.
-pub(super) fn start(built: &Path) -> Databases {
+pub(super) fn start(built: &Path, environment: &super::Environment) -> Databases {
     let process = Command::new(built.join(PROGRAM))
+        .envs(environment.iter().cloned())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn();

@@ -1,6 +1,7 @@
 //! `cargo xtask test` and `soak`: install what the tests need, build everything, start the databases, run the tests and
 //! print a summary.
 
+mod conda_databases;
 mod databases;
 mod disk;
 mod earlier;
@@ -17,6 +18,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
+pub(crate) use self::conda_databases::test_databases;
 use self::databases::Databases;
 pub(crate) use self::fuzz::fuzz;
 use self::report::Report;
@@ -146,11 +148,15 @@ impl Setup {
     /// Installs what is missing, builds the tests and the server, and starts the databases; `None` if the build fails.
     /// `profile` is the directory of the server's build: debug or release.
     fn prepare(profile: &str) -> Result<Option<Self>> {
+        Self::prepare_with(profile, Vec::new())
+    }
+
+    /// Like [`Setup::prepare`], with additional environment variables for the databases and the tests.
+    fn prepare_with(profile: &str, mut environment: Vec<(String, OsString)>) -> Result<Option<Self>> {
         let metadata = Metadata::read(&[])?;
         system::install();
         let target = &metadata.target_directory;
         let tools = tools::install(target);
-        let mut environment = Vec::new();
         // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
         if !std::io::stdout().is_terminal() && !disk::has_incremental_data(target) {
             println!("building without incremental data and debug information");
@@ -168,7 +174,7 @@ impl Setup {
             println!("the build failed; no tests were run");
             return Ok(None);
         }
-        let databases = databases::start(&target.join("debug"));
+        let databases = databases::start(&target.join("debug"), &environment);
         environment.extend([
             ("HEARTH_BIN".to_owned(), target.join(profile).join("hearth").into()),
             ("HEARTH_TEST_TOOLS".to_owned(), target.join("tools").into()),
