@@ -27,7 +27,7 @@ const FLAGS: [(&str, &str); 10] = [
     ("canOccupantsChangeSubject", "muc#roomconfig_changesubject"),
     ("canOccupantsInvite", "muc#roomconfig_allowinvites"),
     ("canChangeNickname", "x-muc#roomconfig_canchangenick"),
-    ("logEnabled", "muc#roomconfig_enablelogging"),
+    ("logEnabled", "muc#roomconfig_enablearchiving"),
     ("loginRestrictedToNickname", "x-muc#roomconfig_reservednick"),
     ("membersOnly", "muc#roomconfig_membersonly"),
     ("moderated", "muc#roomconfig_moderatedroom"),

@@ -84,6 +84,10 @@ fn check_names(form: &Form) -> Result<(), StanzaError> {
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
     match names.find(|var| !is_known(var)) {
         None => Ok(()),
+        Some("muc#roomconfig_enablelogging") => Err(StanzaError::with_text(
+            Condition::NotAcceptable,
+            "rooms have no public log; to turn the archive on or off, set muc#roomconfig_enablearchiving",
+        )),
         Some(unknown) => {
             let text = format!("a room has no setting {unknown}");
             Err(StanzaError::with_text(Condition::NotAcceptable, text))

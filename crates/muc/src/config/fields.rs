@@ -73,7 +73,10 @@ macro_rules! settings {
     };
 }
 
-/// All settings, in the order of the form. Names without a XEP are those of ejabberd or Openfire.
+/// All settings, in the order of the form. Names without a XEP are those of ejabberd, Openfire or Prosody.
+///
+/// `muc#roomconfig_enablelogging` is deliberately absent. It means a public log (XEP-0045 §7.2.12), which Hearth does not
+/// offer, and clients turn it off in every private group that they create.
 pub(super) const SETTINGS: &[Setting] = settings! {
     "muc#roomconfig_roomname" StaticText("Name") => Text(title),
     "muc#roomconfig_roomdesc" StaticText("Description") => Text(description),
@@ -114,7 +117,7 @@ pub(super) const SETTINGS: &[Setting] = settings! {
         => Flag(requires_reserved_nickname),
     "x-muc#roomconfig_registration" StaticText("Users may register with the room") => Flag(allows_registration),
     "muc#maxhistoryfetch" StaticText("Recent messages shown on entering") => Number(history_max, HISTORY_MAX),
-    "muc#roomconfig_enablelogging" StaticText("Archive the messages") => Flag(is_archived),
+    "muc#roomconfig_enablearchiving" StaticText("Archive the messages") => Flag(is_archived),
     "muc#roomconfig_slow_mode_duration" StaticText("Seconds each person must wait between messages (0: no wait)")
         => Number(slow_mode_secs, SECS_MAX),
 };

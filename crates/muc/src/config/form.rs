@@ -12,6 +12,7 @@ use protocol::{
         muc::{CONFIG_FORM, Role},
     },
 };
+use storage::RoomConfig;
 use text::StaticText;
 
 use super::{
@@ -27,15 +28,16 @@ const SUGGESTED_LIMITS: [u32; 6] = [10, 20, 50, 100, 200, 500];
 const NO_LIMIT: &str = "none";
 const PASSWORD: &str = "muc#roomconfig_roomsecret";
 const ASKS_FOR_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
-/// Fields with which clients turn the archive off at Prosody and at ejabberd.
-const ARCHIVE_FIELDS: [&str; 2] = ["muc#roomconfig_enablearchiving", "mam"];
+const ARCHIVE: &str = "muc#roomconfig_enablearchiving";
+/// ejabberd's name for [`ARCHIVE`]. It is accepted in submitted forms, but not offered.
+const ARCHIVE_ALIAS: &str = "mam";
 /// Field of ejabberd for a protection that this server does not have.
 const CAPTCHA: &str = "captcha_protected";
 
 impl Config {
     /// Whether there is a setting with this name in forms.
     pub(crate) fn has_setting(var: &str) -> bool {
-        SETTINGS.iter().any(|setting| setting.var == var)
+        var == ARCHIVE_ALIAS || SETTINGS.iter().any(|setting| setting.var == var)
     }
 
     /// Form for an owner, with the current values.
@@ -54,14 +56,15 @@ impl Config {
     pub(crate) fn changed_by(&self, form: &Form) -> Result<Self, StanzaError> {
         let mut config = self.clone();
         for setting in SETTINGS {
-            if let Some(field) = form.find(setting.var) {
+            if let Some(field) = setting.submitted_in(form) {
                 setting.set(&mut config, &field.values)?;
             }
         }
         if form.find(PASSWORD).is_some() && form.find(ASKS_FOR_PASSWORD).is_none() {
             config.is_password_protected |= !config.password.is_empty();
         }
-        if ARCHIVE_FIELDS.iter().any(|var| form.get_bool(var) == Some(false)) {
+        // If the two names disagree, the more private choice wins.
+        if form.get_bool(ARCHIVE_ALIAS) == Some(false) {
             config.is_archived = false;
         }
         if form.get_bool(CAPTCHA) == Some(true) {
@@ -93,7 +96,7 @@ impl Config {
         let mut form = Form::new(FormKind::Submit);
         form.fields.extend(SETTINGS.iter().map(|setting| Field {
             values: setting.field(&mut config).values,
-            var: Some(setting.var.to_owned()),
+            var: Some(setting.storage_key().to_owned()),
             ..Field::default()
         }));
         form.to_element().to_xml().into_bytes()
@@ -104,7 +107,7 @@ impl Config {
         let mut config = Self::default();
         let form = tree::parse(xml, ns::CLIENT).ok().as_ref().and_then(Form::parse);
         for setting in SETTINGS {
-            let values = form.as_ref().and_then(|form| form.find(setting.var));
+            let values = form.as_ref().and_then(|form| form.find(setting.storage_key()));
             if let Some(field) = values
                 && let Err(error) = setting.set(&mut config, &field.values)
             {
@@ -116,6 +119,20 @@ impl Config {
 }
 
 impl Setting {
+    fn submitted_in<'a>(&self, form: &'a Form) -> Option<&'a Field> {
+        match self.var {
+            ARCHIVE => form.find(ARCHIVE).or_else(|| form.find(ARCHIVE_ALIAS)),
+            var => form.find(var),
+        }
+    }
+
+    fn storage_key(&self) -> &'static str {
+        match self.var {
+            ARCHIVE => RoomConfig::ARCHIVE_KEY,
+            var => var,
+        }
+    }
+
     fn field(&self, config: &mut Config) -> Field {
         let field = |kind| Field::new(self.var, kind).label(self.label.0);
         match (self.slot)(config) {

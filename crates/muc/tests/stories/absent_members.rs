@@ -163,7 +163,7 @@ async fn a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room
 async fn a_desktop_in_the_room_does_not_keep_the_phone_asleep() {
     for is_archived in ["1", "0"] {
         let mut story = Story::with_closed_app(ROOM).await;
-        let archive = [("muc#roomconfig_enablelogging", is_archived)];
+        let archive = [("muc#roomconfig_enablearchiving", is_archived)];
         story.crone.sends(&configure(&archive)).await;
         let mut desktop = story.server.occupant(DESKTOP, &format!("{ROOM}/hag")).await;
         assert_eq!(story.wakes(BODY).await, ["phone"]);
@@ -181,7 +181,7 @@ async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for
     settings.offline.max_messages = 20;
     harness.settings.store(settings.into());
     harness.make_contacts("hag66@localhost", "crone1@localhost").await;
-    let no_archive = [("muc#roomconfig_enablelogging", "0")];
+    let no_archive = [("muc#roomconfig_enablearchiving", "0")];
     story.crone.sends(&configure(&no_archive)).await;
     // The contact request has woken the phone.
     story.wakes("").await;

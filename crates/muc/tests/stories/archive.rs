@@ -233,7 +233,7 @@ async fn a_room_without_an_archive_does_not_offer_one() {
     let info = format!("<query xmlns='{}'/>", ns::DISCO_INFO);
     for (is_archived, expected) in [("1", true), ("0", false)] {
         crone
-            .sends(&configure(&[("muc#roomconfig_enablelogging", is_archived)]))
+            .sends(&configure(&[("muc#roomconfig_enablearchiving", is_archived)]))
             .await;
         let (_, answer) = asks(&mut wicca, "get", &info).await;
         let features = answer.expect("the room is public").to_xml();
@@ -242,6 +242,27 @@ async fn a_room_without_an_archive_does_not_offer_one() {
         }
         let (_, answer) = asks(&mut wicca, "set", &query(&[])).await;
         assert_eq!(answer.is_ok(), expected, "{is_archived}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_archive_fields_switch_the_archive() {
+    const ARCHIVE: &str = "muc#roomconfig_enablearchiving";
+    const PUBLIC_LOG: &str = "muc#roomconfig_enablelogging";
+    let server = RoomHarness::open().await;
+    let mut crone = server.owner(CRONE, FIRST).await;
+    for (fields, is_archived) in [
+        (&[(PUBLIC_LOG, "0")][..], true),
+        (&[("mam", "0")], false),
+        (&[(PUBLIC_LOG, "1")], false),
+        (&[("mam", "1")], true),
+        (&[(ARCHIVE, "1"), ("mam", "0")], false),
+        (&[(ARCHIVE, "1"), (PUBLIC_LOG, "0")], true),
+        (&[(ARCHIVE, "0"), ("mam", "1")], false),
+    ] {
+        crone.sends(&configure(fields)).await;
+        let (_, answer) = asks(&mut crone, "set", &query(&[])).await;
+        assert_eq!(answer.is_ok(), is_archived, "{fields:?}");
     }
 }
 

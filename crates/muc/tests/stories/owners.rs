@@ -102,8 +102,8 @@ async fn occupants_learn_of_changes_that_concern_their_privacy() {
     for (field, codes) in [
         (("muc#roomconfig_whois", "anyone"), &[172][..]),
         (("muc#roomconfig_whois", "moderators"), &[173]),
-        (("muc#roomconfig_enablelogging", "0"), &[104]),
-        (("muc#roomconfig_enablelogging", "1"), &[104]),
+        (("muc#roomconfig_enablearchiving", "0"), &[104]),
+        (("muc#roomconfig_enablearchiving", "1"), &[104]),
         (("muc#roomconfig_roomname", "Coven"), &[104]),
         (("muc#roomconfig_roomname", "Coven"), &[]),
     ] {

@@ -12,7 +12,7 @@ use protocol::{
         stanza_id::StanzaId,
     },
 };
-use storage::LogId;
+use storage::{LogId, RoomConfig};
 use text::{StaticText, Text, text};
 
 use super::{
@@ -29,7 +29,7 @@ const FLAGS: [(&str, &str); 7] = [
     ("muc#roomconfig_moderatedroom", "moderated"),
     ("muc#roomconfig_allowinvites", "caninvite"),
     ("muc#roomconfig_changesubject", "canchangesubject"),
-    ("muc#roomconfig_enablelogging", "logenabled"),
+    (RoomConfig::ARCHIVE_KEY, "logenabled"),
     ("x-muc#roomconfig_reservednick", "usereservednick"),
     ("x-muc#roomconfig_canchangenick", "canchangenick"),
     ("x-muc#roomconfig_registration", "canregister"),

@@ -85,6 +85,14 @@ pub struct RoomConfig {
     pub settings: Vec<u8>,
 }
 
+impl RoomConfig {
+    /// Field in [`RoomConfig::settings`] that says whether the room has a message archive. A missing field means yes.
+    ///
+    /// Clients and administrators know this setting as `muc#roomconfig_enablearchiving`. It is stored under its 0.1.0
+    /// name so that no upgrade, restore or rollback can turn an archive on.
+    pub const ARCHIVE_KEY: &str = "muc#roomconfig_enablelogging";
+}
+
 /// A stored room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRoom {
