@@ -43,6 +43,9 @@ pub(crate) struct List {
     /// Only rooms whose last owner was deleted. `room affiliation set` gives them another one.
     #[arg(long)]
     without_owner: bool,
+    /// Only rooms whose message archive is off. `room set ROOM muc#roomconfig_enablearchiving=1` turns it on.
+    #[arg(long)]
+    without_archive: bool,
     /// Order of the rooms. Times begin with the latest one.
     #[arg(long, value_enum, default_value_t)]
     by: RoomOrder,
@@ -56,6 +59,7 @@ impl Handmade for List {
             host: self.host,
             text: self.text,
             without_owner: self.without_owner,
+            without_archive: self.without_archive,
             order: self.by,
             descending: self.by != RoomOrder::Name,
             page: Page::default(),
@@ -93,6 +97,7 @@ impl Handmade for Show {
             ("title", room.title.clone()),
             ("in public list", yes_or_no(room.is_public)),
             ("permanent", yes_or_no(room.is_persistent)),
+            ("archive", yes_or_no(room.has_archive)),
             ("has an owner", yes_or_no(room.has_owner)),
             ("created", time_text(room.created_at)),
             ("last message", or_dash(room.last_message_at.map(time_text))),

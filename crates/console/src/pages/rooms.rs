@@ -50,6 +50,7 @@ struct ListQuery {
     /// Empty: all hosts.
     host: String,
     is_without_owner: bool,
+    is_without_archive: bool,
     order: &'static str,
     by: RoomOrder,
     is_descending: bool,
@@ -79,6 +80,8 @@ const ORDERS: [(&str, RoomOrder, Label); 4] = [
 ];
 /// Value of the field that shows only rooms without an owner.
 const WITHOUT_OWNER: &str = "none";
+/// Value of the field that shows only rooms without an archive.
+const WITHOUT_ARCHIVE: &str = "off";
 
 async fn page(request: PageRequest) -> Answer {
     let params = ListQuery::of(&request);
@@ -106,6 +109,7 @@ impl ListQuery {
             text: query.get("text"),
             host: query.get("host"),
             is_without_owner: query.raw("owner") == WITHOUT_OWNER,
+            is_without_archive: query.raw("archive") == WITHOUT_ARCHIVE,
             order,
             by,
             is_descending: query.raw("direction") == "down",
@@ -117,6 +121,7 @@ impl ListQuery {
             host: Some(self.host.clone()).filter(|host| !host.is_empty()),
             text: self.text.clone(),
             without_owner: self.is_without_owner,
+            without_archive: self.is_without_archive,
             order: self.by,
             descending: self.is_descending,
             page,
@@ -128,6 +133,7 @@ impl ListQuery {
             ("text", self.text.as_str()),
             ("host", &self.host),
             ("owner", if self.is_without_owner { WITHOUT_OWNER } else { "" }),
+            ("archive", if self.is_without_archive { WITHOUT_ARCHIVE } else { "" }),
             ("order", order),
             ("direction", if is_descending { "down" } else { "" }),
             ("after", after),

@@ -2,14 +2,16 @@
 
 use std::collections::HashMap;
 
-use protocol::Jid;
-use storage::{FoundRoom, RoomFilter, RoomService};
+use protocol::{Jid, ns, stream::tree, xep::data_forms::Form};
+use storage::{FoundRoom, RoomConfig, RoomFilter, RoomService};
 
 use super::{Found, find_room, room_domains};
 use crate::operation::prelude::*;
 
 /// Number of rooms from which the fullest ones are chosen.
 const FULLEST_MAX: usize = 1000;
+/// Rooms read per query when filtering by a setting, which the database cannot do.
+const SCAN_BATCH: u32 = 500;
 
 /// List chat rooms.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
@@ -22,6 +24,9 @@ pub struct ListRooms {
     /// Only rooms that have no owner any more.
     #[serde(default)]
     pub without_owner: bool,
+    /// Only rooms whose message archive is turned off.
+    #[serde(default)]
+    pub without_archive: bool,
     /// Sort order. Default: `name`.
     #[serde(default)]
     #[schema(inline)]
@@ -70,6 +75,8 @@ pub struct Room {
     pub is_public: bool,
     /// Whether the room stays when everybody has left.
     pub is_persistent: bool,
+    /// Whether the room archives its messages (`muc#roomconfig_enablearchiving`).
+    pub has_archive: bool,
     /// Whether the room has an owner.
     pub has_owner: bool,
     /// Creation time.
@@ -128,7 +135,11 @@ impl ListRooms {
             let jid = Jid::from_parts(Some(&room.room.name), domain, None).ok()?;
             Some(Found { jid, room })
         };
-        let rooms = cx.storage.rooms().search(&filter, skip, count).await?;
+        let rooms = if self.without_archive {
+            search_without_archive(cx, &filter, skip as usize, count as usize).await?
+        } else {
+            cx.storage.rooms().search(&filter, skip, count).await?
+        };
         Ok(rooms.into_iter().filter_map(with_address).collect())
     }
 
@@ -143,10 +154,11 @@ impl ListRooms {
         let text = needle(&self.text);
         let is_wanted = |room: &FoundRoom| {
             let has_text = room.room.name.contains(&text) || room.room.title.to_lowercase().contains(&text);
-            has_text && !(self.without_owner && room.owners > 0)
+            let is_excluded = (self.without_owner && room.owners > 0) || (self.without_archive && has_archive(room));
+            has_text && !is_excluded
         };
         let mut rooms = occupied(cx, domains).await;
-        if text.is_empty() && !self.without_owner {
+        if text.is_empty() && !self.without_owner && !self.without_archive {
             // All rooms are wanted, so those on the previous pages need not be read.
             rooms.drain(..skip.min(rooms.len()));
             skip = 0;
@@ -166,6 +178,40 @@ impl ListRooms {
         }
         Ok(found)
     }
+}
+
+/// Returns up to `count` matching rooms that have no archive, after skipping the first `skip` of them.
+async fn search_without_archive(
+    cx: Call<'_>,
+    filter: &RoomFilter,
+    mut skip: usize,
+    count: usize,
+) -> Result<Vec<FoundRoom>, OpsError> {
+    let mut found = Vec::new();
+    let mut offset = 0;
+    loop {
+        let mut batch = cx.storage.rooms().search(filter, offset, SCAN_BATCH).await?;
+        let is_last = batch.len() < SCAN_BATCH as usize;
+        batch.retain(|room| !has_archive(room));
+
+        let skipped = skip.min(batch.len());
+        skip -= skipped;
+        found.extend(batch.into_iter().skip(skipped));
+        if is_last || found.len() >= count {
+            found.truncate(count);
+            return Ok(found);
+        }
+        offset += SCAN_BATCH;
+    }
+}
+
+fn has_archive(room: &FoundRoom) -> bool {
+    let form = tree::parse(&room.settings, ns::CLIENT)
+        .ok()
+        .as_ref()
+        .and_then(Form::parse);
+    form.and_then(|form| form.get_bool(RoomConfig::ARCHIVE_KEY))
+        .unwrap_or(true)
 }
 
 /// Show a room.
@@ -225,6 +271,7 @@ async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
         let count = counts.get(jid.as_str()).copied();
         Room {
             jid: jid.to_string(),
+            has_archive: has_archive(&room),
             title: room.room.title,
             is_public: room.room.is_public,
             is_persistent: room.room.is_persistent,

@@ -168,6 +168,61 @@ fn with_role(role: Role) -> Actor {
     administrator("admin@localhost", role)
 }
 
+/// The rooms are stored as 0.1.0 and the Openfire import wrote them, and are too many for one query.
+#[tokio::test]
+async fn stored_rooms_without_an_archive_keep_it_off_and_are_listed() {
+    let fixture = Fixture::open().await;
+    let host = fixture.storage().hosts().find("localhost").await.unwrap().unwrap();
+    for number in 0..503 {
+        let value = match number {
+            1 | 499 => "0",
+            500 | 502 => "false",
+            _ => "1",
+        };
+        let settings = format!(
+            "<x xmlns='jabber:x:data' type='submit'>\
+             <field var='muc#roomconfig_persistentroom'><value>1</value></field>\
+             <field var='muc#roomconfig_enablelogging'><value>{value}</value></field></x>"
+        );
+        let config = RoomConfig {
+            is_persistent: true,
+            settings: settings.into_bytes(),
+            ..RoomConfig::default()
+        };
+        let name = format!("{number:03}");
+        fixture
+            .storage()
+            .rooms()
+            .create(host, &name, ALICE, &config)
+            .await
+            .unwrap();
+    }
+
+    for (name, expected) in [("000", "1"), ("001", "0"), ("500", "0")] {
+        let rename = ConfigureRoom {
+            room: format!("{name}@conference.localhost"),
+            settings: changes(&[("muc#roomconfig_roomname", "Renamed")]),
+        };
+        let settings = fixture.call(&local(), rename).await.unwrap().settings;
+        let archive = settings.iter().find(|it| it.name == "muc#roomconfig_enablearchiving");
+        assert_eq!(archive.unwrap().values, [expected], "{name}");
+    }
+
+    let list = |page| ListRooms {
+        without_archive: true,
+        page,
+        ..ListRooms::default()
+    };
+    let first = fixture.call(&local(), list(Page::first(3))).await.unwrap();
+    assert_eq!(jids(&first.rooms).replace("@conference.localhost", ""), "001 499 500");
+    let last = fixture
+        .call(&local(), list(Page::after(&first.next.unwrap(), 3)))
+        .await
+        .unwrap();
+    assert_eq!(jids(&last.rooms), "502@conference.localhost");
+    assert_eq!(last.next, None);
+}
+
 #[tokio::test]
 async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
     let fixture = Fixture::open().await;

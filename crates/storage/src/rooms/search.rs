@@ -42,6 +42,8 @@ pub struct FoundRoom {
     pub owners: u64,
     /// The last stored message.
     pub last_message: Option<LogId>,
+    /// See [`RoomConfig::settings`](super::RoomConfig::settings).
+    pub settings: Vec<u8>,
 }
 
 macro_rules! select {
@@ -50,7 +52,8 @@ macro_rules! select {
             "SELECT r.id, r.name, r.title, r.is_public, r.is_persistent, r.created_at, r.host_id, \
              (SELECT COUNT(*) FROM room_affiliations a WHERE a.room_id = r.id AND a.affiliation = 'owner') AS owners, \
              COALESCE((SELECT m.id FROM message_log m WHERE m.owner_kind = 1 AND m.owner_id = r.id AND m.archived = 1 \
-             ORDER BY m.id DESC LIMIT 1), -9223372036854775807) AS last_message FROM rooms r WHERE r.destroyed_at IS NULL ",
+             ORDER BY m.id DESC LIMIT 1), -9223372036854775807) AS last_message, r.settings \
+             FROM rooms r WHERE r.destroyed_at IS NULL ",
             $rest
         )
     };
@@ -132,6 +135,7 @@ impl FoundRoom {
             room: ListedRoom::read(row)?,
             owners: u64::try_from(row.int(7)?).map_err(|_| StorageError::corrupt("a count is negative"))?,
             last_message: Some(row.log_id(8)?).filter(|id| *id > LogId::MIN),
+            settings: row.bytes(9)?,
         })
     }
 }
