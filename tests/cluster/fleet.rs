@@ -142,6 +142,20 @@ impl Fleet {
         started.into_iter().collect()
     }
 
+    /// Stops all servers at the same time (SIGTERM), and waits until they have exited.
+    pub(crate) fn stop_all(&mut self) -> Result<()> {
+        for number in 1..=self.size() {
+            self.server(number)?.signal(Signal::SIGTERM)?;
+        }
+        for node in &mut self.nodes {
+            node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
+                ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.wait())?.0),
+                other => other,
+            };
+        }
+        Ok(())
+    }
+
     /// Starts a stopped server.
     pub(crate) fn restart(&mut self, number: usize) -> Result<()> {
         block_in_place(|| self.nodes[number - 1].start())

@@ -56,6 +56,7 @@ mod rooms;
 mod standbys;
 mod start;
 mod switch;
+mod temporary_rooms;
 mod tokens;
 mod triangle;
 mod web_proxies;

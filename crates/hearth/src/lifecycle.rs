@@ -108,6 +108,7 @@ impl Server {
             None => systemd::stopping(),
         }
         self.readiness.set_not_ready("server", "it is stopping");
+        self.rooms.begin_drain();
         tokio::select! {
             () = self.clients.stop(STREAMS_TIMEOUT) => {}
             () = signals.stop() => tracing::warn!("second stop signal: closing the remaining streams at once"),

@@ -229,6 +229,7 @@ impl Relay {
                 number,
             },
             stanza,
+            is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
         };
         let content = Content::Request(request.clone());
         self.waiting.push_back(Waiting {

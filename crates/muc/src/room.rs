@@ -15,9 +15,11 @@
 //! | users on the block list of the server | `blocked` |
 //! | taking over from another node, and lost nodes | `takeover` |
 //! | remote and sleeping occupants, who stay when nodes end | `staying` |
+//! | temporary rooms that wait for their occupants to reconnect | `grace` |
 
 mod blocked;
 mod changes;
+mod grace;
 mod groups;
 mod memory;
 mod pending;
@@ -129,6 +131,8 @@ pub(crate) struct Room {
     must_read_groups: bool,
     next_tick: Instant,
     empty_since: Instant,
+    /// Start of the current [grace period](grace), if any.
+    grace_since: Option<Instant>,
     /// Time at which a new room is opened, if its creator does not configure it.
     open_at: Instant,
     is_stopped: bool,
@@ -177,6 +181,7 @@ impl Room {
             must_read_groups: false,
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
+            grace_since: None,
             open_at: Instant::now() + LOCKED_MAX,
             is_stopped: false,
             has_lost_claim: false,
@@ -232,9 +237,10 @@ impl Room {
     }
 
     /// Whether this node still owns the room. Waits while the node is fenced.
-    async fn wait_until_active(&self) -> bool {
+    async fn wait_until_active(&mut self) -> bool {
         if !self.claim.is_valid() {
             self.cx.until_active().await;
+            self.start_grace_period();
         }
         self.claim.is_valid()
     }
@@ -332,13 +338,15 @@ impl Room {
         self.settle().await;
         self.ask_again().await;
         self.remove_overdue().await;
+        self.expire_grace_period().await;
         self.refresh_groups().await;
         self.limit_messages();
         self.note_occupants();
         if self.state.is_locked && self.number.is_some() && Instant::now() >= self.open_at {
             self.open().await;
         }
-        if !self.state.occupants.is_empty() || self.takeover.is_some() {
+        // Unloading during the grace period would restart it at the next load, and the room would never be deleted.
+        if !self.state.occupants.is_empty() || self.takeover.is_some() || self.grace_since.is_some() {
             self.empty_since = Instant::now();
             return;
         }

@@ -111,6 +111,7 @@ pub(crate) struct Shared {
     pub(crate) occupants: OccupantStore,
     /// Messages that wait for absent members, by room.
     pub(crate) absent: Budget<String>,
+    is_draining: AtomicBool,
     is_stopping: AtomicBool,
     /// Has a receiver for each relay that waits for another node to take its remote occupants.
     pub(crate) handing_over: watch::Sender<()>,
@@ -149,6 +150,7 @@ impl Rooms {
             visits: VisitLog::default(),
             occupants: OccupantStore::default(),
             absent: absent::budget(),
+            is_draining: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             handing_over: watch::Sender::new(()),
         });
@@ -217,9 +219,9 @@ impl Rooms {
         )
     }
 
-    /// Deletes what is left over: the remains of destroyed rooms, old visits, and temporary rooms whose last occupants
-    /// vanished with their node. Starts the rooms whose lasting occupants have no node. One node has to call it from time
-    /// to time.
+    /// Deletes what is left over: the remains of destroyed rooms, and old visits. Starts the rooms whose lasting
+    /// occupants have no node, and orphaned temporary rooms, which delete themselves unless somebody rejoins. One node
+    /// has to call it from time to time.
     ///
     /// # Errors
     /// If the database does not answer.
@@ -263,6 +265,14 @@ impl Rooms {
                 }
             }
         }
+    }
+
+    /// Call this before disconnecting clients for a shutdown. Temporary rooms then wait [`rejoin_secs`] for those
+    /// clients instead of ending with them.
+    ///
+    /// [`rejoin_secs`]: crate::Settings::rejoin_secs
+    pub fn begin_drain(&self) {
+        self.0.shared.is_draining.store(true, Ordering::Release);
     }
 
     /// Hands the rooms of this node over to other nodes. Without another node, remote occupants are told that the service
@@ -330,6 +340,11 @@ impl Rooms {
 }
 
 impl Shared {
+    /// Whether this node is disconnecting its clients for a shutdown.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Acquire)
+    }
+
     /// Whether this node stops, and must not run any more rooms.
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)

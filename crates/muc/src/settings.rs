@@ -49,6 +49,11 @@ pub struct Settings {
     #[property("muc.reserved_days", "Addresses of deleted rooms are reserved for", range = 0..=36_500)]
     #[default(30)]
     pub reserved_days: u32,
+    /// After a restart or a lost connection between servers, an empty temporary room is kept this long so that its
+    /// occupants can rejoin. Downtime does not count.
+    #[property("muc.rejoin_secs", "Temporary rooms wait for their occupants for", range = 1..=DAY)]
+    #[default(900)]
+    pub rejoin_secs: u32,
     /// Frees memory. The room stays in the database.
     #[property("muc.unload_secs", "Empty rooms are unloaded after", range = 1..=DAY)]
     #[default(300)]

@@ -65,9 +65,8 @@ async fn try_answer(
     }
     let loaded = persist::load_without_messages(cx.storage(), service, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
-    // A temporary room without occupants is left over from a crash, and so is one that is not open yet.
-    let is_lasting = |state: &RoomState| state.config.is_persistent && !state.is_locked;
-    let loaded = loaded.filter(|room| room.destroyed.is_none() && is_lasting(&room.state));
+    // A locked room is left over from a crash. A temporary one still exists: its occupants may be about to rejoin.
+    let loaded = loaded.filter(|room| room.destroyed.is_none() && !room.state.is_locked);
     let (mut state, number) = match loaded {
         Some(room) => (room.state, Some(room.number)),
         None => (

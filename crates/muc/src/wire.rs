@@ -72,6 +72,8 @@ pub(crate) struct Request {
     pub(crate) origin: Origin,
     #[serde(with = "stanza")]
     pub(crate) stanza: Stanza,
+    /// Whether the sender's node is closing its client streams, because it is shutting down or fenced.
+    pub(crate) is_node_closing: bool,
 }
 
 /// Part of a report.

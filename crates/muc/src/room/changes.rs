@@ -209,6 +209,7 @@ impl Room {
     pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
         let facts = Facts::of_room(&self.shared, self.cx.node());
         for session in sessions {
+            self.start_grace_period();
             let sequence = self.cx.storage().log().next_id();
             let stanza = Stanza::presence(PresenceType::Unavailable).from(session.clone());
             let mut after = self.state.clone();
@@ -223,9 +224,10 @@ impl Room {
     }
 
     /// Deletes a room that ends with its last occupant. A room that is not open yet ends with its creator.
+    /// Does nothing during a [grace period](super::grace).
     pub(super) async fn delete_if_abandoned(&mut self) {
         let is_lasting = self.state.config.is_persistent && !self.state.is_locked;
-        let is_abandoned = self.state.occupants.is_empty() && !is_lasting;
+        let is_abandoned = self.state.occupants.is_empty() && !is_lasting && self.grace_since.is_none();
         let Some(number) = self.number.filter(|_| is_abandoned) else {
             return;
         };

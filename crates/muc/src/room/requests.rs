@@ -29,7 +29,14 @@ use crate::{
 impl Room {
     /// Handles a stanza, unless it was handled before. In both cases, informs the sender's node.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
-        let wire::Request { origin, stanza } = request;
+        let wire::Request {
+            origin,
+            stanza,
+            is_node_closing,
+        } = request;
+        if is_node_closing {
+            self.start_grace_period();
+        }
         if !self.may_follow_pending(node, origin, &stanza) {
             self.settle().await;
         }
@@ -219,6 +226,7 @@ impl Room {
     fn begin(&mut self, created: Created) {
         (self.number, self.state) = (Some(created.number), created.state);
         self.must_read_groups = true;
+        self.grace_since = None;
     }
 }
 

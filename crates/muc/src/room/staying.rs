@@ -168,7 +168,6 @@ impl Room {
                 });
             }
         }
-        self.delete_if_abandoned().await;
     }
 
     /// The node of a remote occupant stops. This one sends the occupant's stanzas from now on.

@@ -106,6 +106,7 @@ impl Room {
         for (node, record) in &takeover.records {
             self.synchronize(*node, record, &older);
         }
+        self.start_grace_period();
         self.find_sessions().await;
         self.remove_blocked().await;
         self.delete_if_abandoned().await;

@@ -341,7 +341,7 @@ async fn after_a_crash_a_remote_occupant_learns_who_has_gone_and_can_leave() {
     assert_eq!(far.take(), ["alice unavailable 333", "remy unavailable 110"]);
     let cx = cluster.harness(2).router.context();
     let room = cx.storage().rooms().find(cx.hosts().id("localhost").unwrap(), "coven");
-    assert!(room.await.unwrap().is_none(), "the room ends with its last occupant");
+    assert!(room.await.unwrap().is_some(), "the room waits for Alice to rejoin");
 }
 
 #[tokio::test]
@@ -433,6 +433,35 @@ async fn a_temporary_room_outlasts_a_restart_for_a_session_with_a_record() {
     cluster.settle().await;
     let mut alice = enter(&cluster, 2, "alice").await;
     let all: Vec<String> = std::iter::from_fn(|| alice.next_stanza())
+        .map(|it| summary(&it))
+        .collect();
+    assert!(all.contains(&"alice: hi".to_owned()), "{all:?}");
+}
+
+#[tokio::test]
+async fn a_temporary_room_survives_the_node_of_its_last_occupant() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        carol: _carol,
+        ..
+    } = Coven::open().await;
+    alice.sends(&message("hi")).await;
+    for (client, nick) in [(&mut alice, "alice"), (&mut bob, "bob")] {
+        client
+            .sends(&format!("<presence type='unavailable' to='{ROOM}/{nick}'/>"))
+            .await;
+    }
+    cluster.settle().await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+    // Any request makes the room check whether it is abandoned.
+    bob.sends(&message("anybody there?")).await;
+    cluster.settle().await;
+
+    let mut carol = enter(&cluster, 2, "carol").await;
+    let all: Vec<String> = std::iter::from_fn(|| carol.next_stanza())
         .map(|it| summary(&it))
         .collect();
     assert!(all.contains(&"alice: hi".to_owned()), "{all:?}");
