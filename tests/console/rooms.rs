@@ -206,3 +206,30 @@ fn groups_that_exist_are_offered_as_administrators() -> Result<()> {
     owner.get(&path).says(200, "There are no groups to add");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn adding_a_webhook_to_a_temporary_room_warns() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let room = format!("alerts@conference.{DOMAIN}");
+    let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
+    let stream = connect.log_in(&format!("alice@{DOMAIN}").parse()?, PASSWORD).await;
+    let mut alice = stream.unwrap().bind("sofa").await.unwrap();
+    alice
+        .send(format!("<presence to='{room}/alice'>{ENTER}</presence>"))
+        .await;
+    expect(&mut alice, "presence", &["110"]).await;
+
+    block_in_place(|| {
+        let mut owner = fixture.logged_in("owner");
+        for is_temporary in [true, false] {
+            let setting = format!("muc#roomconfig_persistentroom={}", !is_temporary);
+            fixture.hearth(&["room", "set", &room, &setting])?;
+            let added = fixture.hearth(&["room", "webhook", "add", &room, "Alerts", "--json"])?;
+            let added: serde_json::Value = serde_json::from_str(&added)?;
+            assert_eq!(added["is_room_temporary"], is_temporary);
+            let page = owner.get(&format!("/rooms/{room}/webhooks"));
+            assert_eq!(page.body.contains("This room is temporary"), is_temporary);
+        }
+        Ok(())
+    })
+}

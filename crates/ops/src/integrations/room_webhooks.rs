@@ -83,6 +83,8 @@ pub struct AddRoomWebhook {
 pub struct RoomWebhookAddress {
     /// The address. It is returned only this once.
     pub url: String,
+    /// Whether the room is temporary. If so, the webhook is deleted with it when the last occupant leaves.
+    pub is_room_temporary: bool,
 }
 
 impl Operation for AddRoomWebhook {
@@ -123,13 +125,21 @@ impl Operation for AddRoomWebhook {
             cx.invitations.public_url.of(host),
             secret.reveal()
         );
-        Ok(RoomWebhookAddress { url })
+        Ok(RoomWebhookAddress {
+            url,
+            is_room_temporary: room.is_temporary(),
+        })
     }
 }
 
 impl Command for AddRoomWebhook {
     fn print(&self, address: &RoomWebhookAddress) -> Printout {
-        address.url.clone().into()
+        let warning = format!(
+            "this room is temporary, so the webhook is deleted when the last occupant leaves; to keep both, run: \
+             hearth room set {} muc#roomconfig_persistentroom=1",
+            self.room
+        );
+        Printout::from(address.url.clone()).with_note(address.is_room_temporary.then_some(warning))
     }
 }
 

@@ -65,6 +65,11 @@ impl Found {
         self.room.room.number
     }
 
+    /// Whether the room is deleted when its last occupant leaves.
+    pub(crate) fn is_temporary(&self) -> bool {
+        !self.room.room.is_persistent
+    }
+
     /// Sends the room a change, with the rights of an owner.
     async fn change(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
         cx.rooms.request(&self.jid, IqType::Set, payload).await.map(drop)
