@@ -86,6 +86,7 @@ mod pictures;
 mod published;
 mod registrations;
 mod reports;
+mod room_archives;
 mod rooms;
 mod search;
 mod second_factor;
