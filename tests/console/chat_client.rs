@@ -55,6 +55,7 @@ pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -
     let room = format!("garden@conference.{domain}");
     owner.name_room("Garden").await?;
     owner.enter_room().await?;
+    owner.choose_room_access("public").await?;
     owner.say(&room, "Who is there?").await?;
     owner.until("Who is there?").await?;
 
@@ -101,7 +102,7 @@ impl Chromium {
     }
 
     /// Opens the dialog for rooms, and types a name or an address into it.
-    async fn name_room(&self, room: &str) -> Result<()> {
+    pub(crate) async fn name_room(&self, room: &str) -> Result<()> {
         self.show_lists().await?;
         self.click("converse-rooms-list .dropdown-toggle").await?;
         self.click("converse-rooms-list .show-add-muc-modal").await?;
@@ -109,8 +110,28 @@ impl Chromium {
     }
 
     /// Confirms the dialog for rooms, with the nickname that it offers.
-    async fn enter_room(&self) -> Result<()> {
+    pub(crate) async fn enter_room(&self) -> Result<()> {
         self.click("converse-add-muc-modal [name=join]").await
+    }
+
+    /// Answers the question about a new room with `private` or `public`, and waits until that is saved.
+    pub(crate) async fn choose_room_access(&self, access: &str) -> Result<()> {
+        self.click(&format!(".room-access [value={access}]")).await?;
+        self.until_room_access_saved().await
+    }
+
+    pub(crate) async fn until_room_access_saved(&self) -> Result<()> {
+        self.until_selector("body:not(:has(.room-access))").await
+    }
+
+    /// Invites a user to the open room.
+    pub(crate) async fn invite_to_room(&self, jid: &str) -> Result<()> {
+        self.click("converse-muc-occupants .dropdown-toggle").await?;
+        self.click("converse-muc-occupants .open-invite-modal").await?;
+        self.type_once_possible("converse-muc-invite-modal input[name=invitee_jids]", jid)
+            .await?;
+        self.click("converse-muc-invite-modal [type=submit]").await?;
+        self.until_selector("body:not(:has(converse-muc-invite-modal))").await
     }
 
     /// Shows the lists of rooms and contacts. On a phone, an open chat covers them.

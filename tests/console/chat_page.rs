@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use fantoccini::Locator;
+use fantoccini::{Locator, key::Key};
 use protocol::{Element, Jid, ns};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -363,6 +363,68 @@ async fn people_at_different_origins_meet_in_a_room_and_see_each_others_pictures
         browser.end().await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_rooms_are_persistent_and_as_private_as_their_creator_chooses() -> Result<()> {
+    require_client()?;
+    let fixture = block_in_place(Fixture::start)?;
+    let alice = format!("alice@{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
+    let room = |name: &str| format!("{name}@conference.{DOMAIN}");
+    let page = format!("http://{}/chat?user={alice}", fixture.guest()?.address);
+    let browser = Chromium::start().await?;
+    browser.open(&page).await?;
+    browser.log_in_to_chat(&alice).await?;
+
+    browser.name_room("Board").await?;
+    browser.enter_room().await?;
+    browser.choose_room_access("private").await?;
+    browser.invite_to_room(&bob).await?;
+
+    browser.name_room(&room("lobby")).await?;
+    browser.enter_room().await?;
+    browser.choose_room_access("public").await?;
+
+    browser
+        .open(&format!("{page}#converse/room?jid={}", room("dismissed")))
+        .await?;
+    browser.until_selector(".room-access").await?;
+    browser.page.active_element().await?.send_keys(&Key::Escape).await?;
+    browser.until_room_access_saved().await?;
+
+    browser
+        .open(&format!("{page}#converse/room?jid={}", room("unanswered")))
+        .await?;
+    browser.until_selector(".room-access").await?;
+    browser.check_policy().await?;
+    browser.end().await?;
+
+    block_in_place(|| {
+        for (name, public, members_only) in [
+            ("board", "0", "1"),
+            ("lobby", "1", "0"),
+            ("dismissed", "0", "1"),
+            ("unanswered", "0", "0"),
+        ] {
+            let settings = fixture.hearth(&["room", "settings", &room(name)])?;
+            let settings = settings.split_whitespace().collect::<Vec<_>>().join(" ");
+            for (field, value) in [
+                ("persistentroom", "1"),
+                ("enablearchiving", "1"),
+                ("publicroom", public),
+                ("membersonly", members_only),
+            ] {
+                ensure!(
+                    settings.contains(&format!("{field} {value}")),
+                    "{field} of {name}: {settings}"
+                );
+            }
+        }
+        let members = fixture.hearth(&["room", "affiliation", "list", &room("board")])?;
+        ensure!(members.contains(&bob), "{members}");
+        Ok(())
+    })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -88,6 +88,44 @@ function openOnlyContact({ api, state }) {
   if (only && only.get("subscription") === "both" && !hasChat) api.chats.open(only.id, {}, true);
 }
 
+// XEP-0045 §10.1.1: the status code that says that joining has created the room.
+const ROOM_CREATED = "201";
+// Values for the muc#roomconfig_* fields. Apps only offer encryption in members-only rooms that show real addresses.
+const ROOM_ACCESS = {
+  private: { publicroom: false, membersonly: true, whois: "anyone" },
+  public: { publicroom: true, membersonly: false },
+};
+
+// Sets the options that the client submits when it next configures a room.
+function setRoomConfig(room, options) {
+  const { roomname } = room.get("roomconfig") ?? {};
+  room.set({ auto_configure: true, roomconfig: { ...(roomname && { roomname }), persistentroom: true, ...options } });
+}
+
+// Asks the creator of a room whether it is private or public. Dismissing the dialog makes it private.
+function askForRoomAccess(room) {
+  const dialog = copyOf("room-access").querySelector("dialog");
+  dialog.querySelector(".address").textContent = room.get("jid");
+  const save = async (access) => {
+    try {
+      setRoomConfig(room, ROOM_ACCESS[access]);
+      await room.autoConfigureChatRoom();
+      await room.refreshDiscoInfo();
+      dialog.remove();
+    } catch (error) {
+      console.error(error);
+      dialog.querySelector(".failure").hidden = false;
+      dialog.showModal();
+    }
+  };
+  for (const button of dialog.querySelectorAll("button")) {
+    button.addEventListener("click", () => (button.value === "close" ? dialog.remove() : save(button.value)));
+  }
+  dialog.addEventListener("close", () => save("private"));
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
 converse.plugins.add("hearth", {
   initialize() {
     const { api, exports, session } = this._converse;
@@ -126,6 +164,18 @@ converse.plugins.add("hearth", {
     const { subscribe } = exports.RosterContact.prototype;
     exports.RosterContact.prototype.subscribe = function (...listeners) {
       return listeners.length ? subscribe.apply(this, listeners) : this.subscribeToPresence();
+    };
+    // Any join can create a room: from the dialog, a link, a bookmark or an invitation. Until the user answers, the room
+    // is persistent and unlisted. It is not members-only yet, or an unattended tab could lock a whole team out.
+    const { onOwnPresence } = exports.MUC.prototype;
+    exports.MUC.prototype.onOwnPresence = async function (presence) {
+      const isNew = presence.codes.includes(ROOM_CREATED);
+      if (isNew) setRoomConfig(this, { publicroom: false });
+      try {
+        await onOwnPresence.call(this, presence);
+      } finally {
+        if (isNew) askForRoomAccess(this);
+      }
     };
     // The field for a room suggests the public rooms of this server (XEP-0433).
     // COMPAT(Converse.js, 14): it uses the namespace of a draft.
