@@ -50,6 +50,17 @@ impl Secrets {
         Ok(self.db.execute(FORGET, args![name, value]).await? > 0)
     }
 
+    /// Whether any login token (XEP-0484) or SSO refresh token is stored. Both depend on the encryption key.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn has_dependent_tokens(&self) -> Result<bool, StorageError> {
+        const LOGIN: &str = "SELECT account_id FROM tokens LIMIT 1";
+        const REFRESH: &str = "SELECT account_id FROM sign_ons WHERE refresh_token IS NOT NULL LIMIT 1";
+        Ok(self.db.row(LOGIN, args![]).await?.is_some() || self.db.row(REFRESH, args![]).await?.is_some())
+    }
+
     /// Reads a secret; `None` if it does not exist.
     #[crate::boxed]
     pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StorageError> {

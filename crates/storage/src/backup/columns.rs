@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use crate::db::{Row, Value, args};
 use crate::tables::{Content, TABLES, Table};
-use crate::{StorageError, migrate};
+use crate::{Secrets, StorageError, migrate};
 
 /// A table with its columns in some schema version.
 pub(super) struct TableColumns {
@@ -75,6 +75,24 @@ pub(super) async fn of_version(version: i64) -> Result<Vec<TableColumns>, Storag
     }
     db.close().await;
     Ok(tables)
+}
+
+impl Secrets {
+    /// Looks up a secret in one part of a backup: `lines` holds rows of `table`.
+    #[must_use]
+    pub fn find_in_backup(table: &str, lines: &[u8], name: &str) -> Option<Vec<u8>> {
+        if table != "secrets" {
+            return None;
+        }
+        let (_, value) = lines
+            .split(|byte| *byte == b'\n')
+            .filter_map(|line| serde_json::from_slice::<(String, Json)>(line).ok())
+            .find(|(found, _)| found == name)?;
+        match ColumnKind::Bytes.read(value)? {
+            ColumnValue::Bytes(bytes) => bytes,
+            ColumnValue::Number(_) | ColumnValue::Text(_) => None,
+        }
+    }
 }
 
 impl NumberColumn {
