@@ -64,15 +64,20 @@ pub(crate) async fn watch_cluster(
 ) {
     loop {
         let member_status = cluster_status.borrow_and_update().member_status;
-        match member_status {
-            MemberStatus::Alone | MemberStatus::Member => readiness.set_ready("cluster"),
-            MemberStatus::Joining => readiness.set_not_ready("cluster", "this server has not joined it yet"),
-            MemberStatus::Fenced => readiness.set_not_ready("cluster", "this server is cut off from it"),
-            MemberStatus::Leaving => readiness.set_not_ready("cluster", "this server leaves it"),
-        }
+        report_membership(&readiness, member_status);
         match stop.run_until_cancelled(cluster_status.changed()).await {
             Some(Ok(())) => {}
             _ => return,
         }
+    }
+}
+
+/// Sets the cluster's part of `/readyz`.
+pub(crate) fn report_membership(readiness: &Readiness, status: MemberStatus) {
+    match status {
+        MemberStatus::Alone | MemberStatus::Member => readiness.set_ready("cluster"),
+        MemberStatus::Joining => readiness.set_not_ready("cluster", "this server has not joined it yet"),
+        MemberStatus::Fenced => readiness.set_not_ready("cluster", "this server is cut off from it"),
+        MemberStatus::Leaving => readiness.set_not_ready("cluster", "this server leaves it"),
     }
 }

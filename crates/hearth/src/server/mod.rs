@@ -35,7 +35,7 @@ use crate::{
     install::Restart,
     links::{Links, WebAddresses},
     listeners::{Addresses, Listeners},
-    process,
+    maintenance, process,
     reload::Reload,
 };
 use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
@@ -118,7 +118,10 @@ impl Server {
         );
 
         let background = Background::default();
-        let readiness = Arc::default();
+        // `/readyz` is served before the tasks that keep it up to date have run.
+        let readiness = Arc::<Readiness>::default();
+        readiness.set_not_ready("server", "it is starting");
+        maintenance::report_membership(&readiness, node.cluster.status().member_status);
         let startup = Startup {
             configuration: &configuration,
             store: &store,
@@ -147,6 +150,7 @@ impl Server {
         startup.serve_components(listeners.components);
         startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
         startup.maintain(&services, limiter, metrics, &logs);
+        readiness.set_ready("server");
         background.spawn(|stop| control.serve(console.control_api, stop));
 
         let reload = Reload {
