@@ -45,7 +45,7 @@ impl LocalFiles {
             let key = SecretKey::parse(key).context("the backup has no valid key for secrets")?;
             // A key in the configuration was compared before.
             if !matches!(self.key.load(), Ok(Some(present)) if present == key) {
-                self.key.store(Some(&key)).map_err(|why| anyhow!("{why}"))?;
+                self.key.store(&key).map_err(|why| anyhow!("{why}"))?;
             }
         }
         for (name, content) in files {

@@ -275,14 +275,21 @@ async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Ve
          recovery code"
     );
     if let Err(SealError::Key(why)) = sealing.check_key().await {
-        if !sealing.is_unused().await.unwrap_or(false) {
-            return vec![Finding::error(SUBJECT, why, advice)];
+        // Database errors are reported by other checks.
+        let values = sealing.encrypted_values().await.unwrap_or_default();
+        if values.is_empty() {
+            let advice = text!(
+                "a cluster member fetches the key automatically; if the key is lost, move any other key file away on \
+                 every server, and Hearth creates a new key"
+            );
+            return vec![Finding::warning(SUBJECT, why, advice)];
         }
-        return vec![Finding::warning(
-            SUBJECT,
-            text!("this server does not have the key for login tokens, so its clients always need their passwords"),
-            text!("let this server join the cluster to receive the key, or copy secret.key from another server"),
-        )];
+        let advice = text!(
+            "a cluster member fetches the key automatically; if the key is lost, remove the encrypted values and run \
+             this check again: {values}",
+            values = values.join(", ")
+        );
+        return vec![Finding::error(SUBJECT, why, advice)];
     }
     let (properties, _) = configuration.properties(storage, &sealing);
     let held = properties.effective_values().await.unwrap_or_default();

@@ -9,9 +9,10 @@ use jiff::Timestamp;
 use ops::{
     Services,
     certificates::{Acme, Severity},
-    server::{Certificate, HealthWarnings, SelfTest, SelfTestSettings},
+    server::{Certificate, HealthWarnings, KEY_TOPIC, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;
+use sealing::KeyStatus;
 use storage::{AccountFilter, NodeStatus, Server, Storage, StorageError};
 use text::text;
 use tokio::{sync::Notify, time::Instant};
@@ -56,6 +57,7 @@ struct Results {
     is_checking: bool,
     checks: Vec<Finding>,
     limits: Vec<Finding>,
+    key: Option<Finding>,
     /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
     senders: Vec<ops::logins::Finding>,
     /// Sources of accounts that do not answer this server.
@@ -128,11 +130,27 @@ impl HealthMonitor {
         results
             .checks
             .iter()
+            .chain(&results.key)
             .chain(&results.limits)
             .chain(&results.absent_sources)
             .cloned()
             .map(Into::into)
             .collect()
+    }
+
+    /// Raises or clears the warning about this server's encryption key.
+    pub fn set_key_status(&self, status: &KeyStatus) {
+        self.results.lock().key = match status {
+            KeyStatus::Ready | KeyStatus::Awaited => None,
+            KeyStatus::Failed(why) => Some(Finding::error(
+                KEY_TOPIC,
+                why.clone(),
+                text!(
+                    "the server is not ready until it has stored the key: enable clustering so that it can fetch the \
+                     key, or provide the key yourself; if the key is lost, run `hearth check`"
+                ),
+            )),
+        };
     }
 
     /// Replaces the problems of the other members.

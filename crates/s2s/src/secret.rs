@@ -9,7 +9,6 @@ use std::sync::{
 use protocol::xep::dialback::{self, Domains};
 use router::BoxFuture;
 use storage::{NodeStatus, StorageError};
-use tokio::sync::OnceCell;
 
 use crate::Server;
 
@@ -19,13 +18,12 @@ const STORED_NAME: &str = "dialback";
 const SILENT_MILLIS: i64 = 60_000;
 
 /// Returns the secret of dialback keys, or `None` if this node does not have it now. It is the same on all nodes.
+/// The secret can change, so it is requested for every key, also on behalf of unauthenticated peers: keep this cheap.
 pub type SecretSource = Box<dyn Fn() -> BoxFuture<Option<[u8; 32]>> + Send + Sync>;
 
 /// The secret of this node.
 pub(crate) struct Secret {
     source: SecretSource,
-    /// The source may ask the database, and anybody can have keys checked.
-    cached: OnceCell<[u8; 32]>,
     /// Whether the database may still have the secret of an earlier version.
     may_be_stored: AtomicBool,
 }
@@ -34,14 +32,12 @@ impl Secret {
     pub(crate) fn new(source: SecretSource) -> Self {
         Self {
             source,
-            cached: OnceCell::new(),
             may_be_stored: AtomicBool::new(true),
         }
     }
 
-    async fn get(&self) -> Option<&[u8; 32]> {
-        let load = || async { (self.source)().await.ok_or(()) };
-        self.cached.get_or_try_init(load).await.ok()
+    async fn get(&self) -> Option<[u8; 32]> {
+        (self.source)().await
     }
 }
 
@@ -59,7 +55,7 @@ impl Server {
     /// `None` if this node cannot tell, because it does not have the secret.
     pub(crate) async fn check_key(self: &Arc<Self>, key: &str, domains: &Domains, stream: &str) -> Option<bool> {
         let is_made_with = |secret: &[u8]| dialback::is_key(key, secret, &domains.from, &domains.to, stream);
-        let is_own = self.secret.get().await.map(|secret| is_made_with(secret));
+        let is_own = self.secret.get().await.map(|secret| is_made_with(&secret));
         if is_own != Some(true) && matches!(self.stored_secret().await, Ok(Some(stored)) if is_made_with(&stored)) {
             return Some(true);
         }

@@ -1,60 +1,62 @@
 //! The key that encrypts secrets in the database. It comes from the configuration, or from a file in the data directory
-//! that is created when the key is first needed.
+//! that is created when the key is first needed. A replaced file is retired: it stays next to the new one as
+//! `secret.key.<key ID>.old`.
 
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
-    path::PathBuf,
+    path::{self, Path, PathBuf},
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use cluster::{Cluster, MemberStatus, NodeId, Task, TaskTargets, Tasks};
+use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
 use text::{Text, text};
-use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
-use crate::{KeyPepper, KeyStore, SealError, Sealing, SecretKey};
+use crate::{KeyId, KeyStore, Sealing, SecretKey};
 
 /// Loads and stores the key for secrets on this server.
 #[derive(Clone)]
 pub struct KeyFile {
     configured: Option<SecretKey>,
     path: PathBuf,
-    /// Last key read or written.
-    cached: Arc<Mutex<Option<SecretKey>>>,
+    /// The lock also serialises access to the file.
+    current: Arc<Mutex<Current>>,
     /// The cluster, whose other servers may have the key.
     cluster: Arc<OnceLock<Weak<Cluster>>>,
-    /// Whether this server has started without the key, and could not ask its cluster yet.
+    /// Whether this server is starting, and could not ask its cluster for the key yet.
     is_awaited: Arc<AtomicBool>,
 }
 
-/// Task that asks a server for the key.
+/// The key in use.
+#[derive(Default)]
+struct Current {
+    key: Option<SecretKey>,
+    /// Whether the key was adopted but could not be stored.
+    is_unsaved: bool,
+}
+
+/// Task that asks a server for the key with this ID.
 #[derive(Serialize, Deserialize)]
-struct AskKey;
+struct AskKey(KeyId);
 
 impl Task for AskKey {
     const NAME: &'static str = "hearth.secret_key";
-    /// The key in hexadecimal; `None` if the server has no key.
+    /// The key in hexadecimal; `None` if the server does not have it.
     type Answer = Option<String>;
 }
 
 /// Timeout for asking the other servers.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval of the key check: another server may have written secrets that need a key which this server lacks.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval of the check while the key is missing.
-const MISSING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Longest time for which the missing key is not reported, because this server is still joining its cluster.
-const JOIN_TIME: Duration = Duration::from_secs(60);
 
 impl KeyFile {
     /// The key that the configuration has in hexadecimal, or else the one in this file.
@@ -63,7 +65,7 @@ impl KeyFile {
         Self {
             configured: configured.and_then(SecretKey::parse),
             path,
-            cached: Arc::default(),
+            current: Arc::default(),
             cluster: Arc::default(),
             is_awaited: Arc::default(),
         }
@@ -75,15 +77,19 @@ impl KeyFile {
         Sealing::new(storage.clone(), Arc::new(self.clone()))
     }
 
-    /// Prepares it for a server. If the key is missing, [`watch`] reports that after it has asked the cluster.
+    /// Prepares it for a server. If the key is missing, [`crate::KeyWatch`] reports that after it has asked the cluster.
     #[must_use]
     pub fn of_server(self) -> Self {
-        self.is_awaited
-            .store(matches!(self.load(), Ok(None)), Ordering::Relaxed);
+        self.is_awaited.store(true, Ordering::Relaxed);
         self
     }
 
-    fn is_joining(&self) -> bool {
+    /// Ends the startup phase in which a missing key is no fault. Returns `false` if it had already ended.
+    pub(crate) fn stop_awaiting(&self) -> bool {
+        self.is_awaited.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
         let cluster = self.cluster.get().and_then(Weak::upgrade);
         cluster.is_some_and(|cluster| cluster.status().member_status == MemberStatus::Joining)
     }
@@ -92,10 +98,7 @@ impl KeyFile {
     /// authenticated.
     pub fn register(&self, tasks: &Tasks) {
         let store = self.clone();
-        tasks.register(move |_, _: AskKey| {
-            let key = store.load();
-            std::future::ready(key.map(|key| key.map(|key| key.reveal())))
-        });
+        tasks.register(move |_, AskKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
     }
 
     /// Allows asking the other servers of this cluster.
@@ -103,24 +106,54 @@ impl KeyFile {
         let _ = self.cluster.set(Arc::downgrade(cluster));
     }
 
-    fn read(&self) -> Result<Option<SecretKey>, Text> {
-        let text = match fs::read_to_string(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                return Err(text!("{file} cannot be read: {error}", file = self.path.display()));
-            }
-        };
-        match SecretKey::parse(&text) {
-            Some(key) => Ok(Some(key)),
-            None => Err(text!(
-                "{file} contains no valid key (64 hexadecimal digits): copy the file from a server that has the key",
-                file = self.path.display()
-            )),
+    /// Returns the key with this ID if it is the one in use or a retired one. A configured key overrides all files.
+    #[must_use]
+    pub fn find_local(&self, id: KeyId) -> Option<SecretKey> {
+        if let Ok(Some(key)) = self.load()
+            && key.id() == id
+        {
+            return Some(key);
+        }
+        if self.configured.is_some() {
+            return None;
+        }
+        read(&self.retired_path(id)).ok()?.filter(|key| key.id() == id)
+    }
+
+    /// Retries storing an adopted key that is only in memory.
+    pub(crate) fn save_adopted(&self) -> Result<(), Text> {
+        let mut current = self.current.lock();
+        if current.is_unsaved
+            && let Some(key) = &current.key
+        {
+            self.save(key)?;
+            current.is_unsaved = false;
+        }
+        Ok(())
+    }
+
+    fn stored(&self) -> Result<Option<SecretKey>, Text> {
+        match &self.configured {
+            Some(key) => Ok(Some(key.clone())),
+            None => read(&self.path),
         }
     }
 
-    fn write(&self, key: &SecretKey) -> io::Result<()> {
+    fn save(&self, key: &SecretKey) -> Result<(), Text> {
+        let retired = match self.stored() {
+            Ok(Some(old)) if old == *key => return Ok(()),
+            _ if self.configured.is_some() => return Err(text!("the configuration sets another key (secret_key)")),
+            Ok(Some(old)) => Some(self.retired_path(old.id())),
+            Ok(None) => None,
+            // An unreadable file may still hold the only copy of a key.
+            Err(_) => Some(self.retired_path(secure_random::bytes())),
+        };
+        self.write(key, retired.as_deref())
+            .map_err(|error| text!("{file} cannot be written: {error}", file = self.path.display()))
+    }
+
+    /// Writes the key file, after moving the existing one to `retired`.
+    fn write(&self, key: &SecretKey, retired: Option<&Path>) -> io::Result<()> {
         let temporary = self.path.with_extension("key.new");
         let mut options = OpenOptions::new();
         let mut file = options
@@ -131,46 +164,72 @@ impl KeyFile {
             .open(&temporary)?;
         file.write_all(format!("{}\n", key.reveal()).as_bytes())?;
         file.sync_all()?;
-        fs::rename(&temporary, &self.path)
+
+        if let Some(retired) = retired {
+            fs::rename(&self.path, retired)?;
+            tracing::info!(file = %retired.display(), "kept the previous encryption key");
+        }
+        fs::rename(&temporary, &self.path)?;
+        File::open(path::absolute(&self.path)?.with_file_name(""))?.sync_all()
+    }
+
+    fn retired_path(&self, id: KeyId) -> PathBuf {
+        let mut path = self.path.clone().into_os_string();
+        path.push(format!(".{}.old", HEXLOWER.encode(&id)));
+        path.into()
     }
 }
 
 impl KeyStore for KeyFile {
     fn load(&self) -> Result<Option<SecretKey>, Text> {
-        if let Some(key) = &self.configured {
-            return Ok(Some(key.clone()));
+        let mut current = self.current.lock();
+        if current.key.is_none() {
+            current.key = self.stored()?;
         }
-        let mut cached = self.cached.lock();
-        if cached.is_none() {
-            *cached = self.read()?;
-        }
-        Ok(cached.clone())
+        Ok(current.key.clone())
     }
 
-    fn store(&self, key: Option<&SecretKey>) -> Result<(), Text> {
-        if self.configured.is_some() {
-            return Err(text!("the configuration sets another key (secret_key)"));
-        }
-        let mut cached = self.cached.lock();
-        let done = match key {
-            Some(key) => self.write(key),
-            None => fs::remove_file(&self.path),
-        };
-        done.map_err(|error| text!("{file} cannot be written: {error}", file = self.path.display()))?;
-        *cached = key.cloned();
+    fn reload(&self) -> Result<Option<SecretKey>, Text> {
+        *self.current.lock() = Current::default();
+        self.load()
+    }
+
+    fn store(&self, key: &SecretKey) -> Result<(), Text> {
+        let mut current = self.current.lock();
+        self.save(key)?;
+        current.key = Some(key.clone());
+        current.is_unsaved = false;
         Ok(())
     }
 
-    fn ask(&self) -> BoxFuture<'_, Option<SecretKey>> {
+    /// Uses the key even if it cannot be stored, because this node may be the one that sends the cluster's webhooks and
+    /// makes its backups. [`crate::KeyWatch`] retries, and reports the error.
+    fn adopt(&self, key: &SecretKey) -> Result<(), Text> {
+        let mut current = self.current.lock();
+        current.is_unsaved = self.save(key).is_err();
+        current.key = Some(key.clone());
+        Ok(())
+    }
+
+    fn fetch(&self, id: KeyId) -> BoxFuture<'_, Option<SecretKey>> {
         Box::pin(async move {
+            if let Some(key) = self.find_local(id) {
+                return Some(key);
+            }
             let cluster = self.cluster.get()?.upgrade()?;
-            let answers = cluster.ask(TaskTargets::All, &AskKey, Some(TIMEOUT)).await;
-            let mut keys = answers.into_iter().filter_map(|(_, answer)| answer.ok().flatten());
-            keys.find_map(|text| SecretKey::parse(&text))
+            let answers = cluster.ask(TaskTargets::Others, &AskKey(id), Some(TIMEOUT)).await;
+            answers
+                .into_iter()
+                .filter_map(|(_, answer)| SecretKey::parse(&answer.ok()??))
+                .find(|key| key.id() == id)
         })
     }
 
-    fn is_lost(&self, running: Vec<u64>) -> BoxFuture<'_, bool> {
+    fn has_file(&self) -> bool {
+        self.configured.is_none() && self.path.exists()
+    }
+
+    fn is_lost(&self, id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Some(cluster) = self.cluster.get().and_then(Weak::upgrade) else {
                 // A command without a server.
@@ -184,11 +243,13 @@ impl KeyStore for KeyFile {
             let others: Vec<_> = running
                 .into_iter()
                 .map(NodeId)
-                .filter(|id| *id != status.node)
+                .filter(|node| *node != status.node)
                 .collect();
             let count = others.len();
             // A server outside of the cluster cannot be asked, so it may have the key.
-            let answers = cluster.ask(TaskTargets::These(others), &AskKey, Some(TIMEOUT)).await;
+            let answers = cluster
+                .ask(TaskTargets::These(others), &AskKey(id), Some(TIMEOUT))
+                .await;
             let without_key = answers.iter().filter(|(_, answer)| matches!(answer, Ok(None)));
             without_key.count() == count
         })
@@ -206,49 +267,17 @@ impl KeyStore for KeyFile {
     }
 }
 
-/// Checks regularly whether this server has the key, until `stop`. If it is missing, the cluster is asked; an
-/// administrator may also copy the file. A lost key that no data needs is replaced, because login tokens need one.
-/// Notifies `found` when secrets can be decrypted.
-pub async fn watch(key: KeyFile, sealing: Sealing, pepper: KeyPepper, found: Arc<Notify>, stop: CancellationToken) {
-    let is_available = || key.load().is_ok_and(|key| key.is_some());
-    let (mut was_available, mut was_missing) = (is_available(), false);
-    let started = Instant::now();
-    loop {
-        let is_joining = key.is_joining() && started.elapsed() < JOIN_TIME;
-        let mut result = sealing.find().await;
-        if matches!(result, Err(SealError::Key(_)))
-            && let Ok(Some(replaced)) = sealing.replace_unused_key().await
-        {
-            result = Ok(Some(replaced));
-        }
-        pepper.record(&result);
-        // The key may also have been loaded by another task. Secrets were not read before that, so notify in any case.
-        if is_available() && (!was_available || was_missing && result.is_ok()) {
-            tracing::info!("found the key for secrets");
-            was_available = true;
-            found.notify_one();
-        }
-        // Settings that cannot be decrypted are reported when they are read again.
-        if !is_joining && key.is_awaited.swap(false, Ordering::Relaxed) && result.is_err() {
-            found.notify_one();
-        }
-        match result {
-            Ok(_) => was_missing = false,
-            Err(_) if key.is_awaited() => {}
-            Err(SealError::Key(why)) if !was_missing => {
-                tracing::warn!("no key for secrets in the database; clients cannot use login tokens here: {why}");
-                was_missing = true;
-            }
-            // Database errors are reported by other checks.
-            Err(_) => {}
-        }
-        let pause = if is_available() && !was_missing {
-            CHECK_INTERVAL
-        } else {
-            MISSING_CHECK_INTERVAL
-        };
-        if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
-            return;
-        }
+fn read(path: &Path) -> Result<Option<SecretKey>, Text> {
+    let text = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(text!("{file} cannot be read: {error}", file = path.display())),
+    };
+    match SecretKey::parse(&text) {
+        Some(key) => Ok(Some(key)),
+        None => Err(text!(
+            "{file} contains no valid key (64 hexadecimal digits): copy the file from a server that has the key",
+            file = path.display()
+        )),
     }
 }

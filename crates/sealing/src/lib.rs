@@ -3,16 +3,21 @@
 //! All servers that share a database need the same key. Its ID, a part of its hash, is in the database. So no second
 //! key is created, and a wrong one is detected at once.
 //!
+//! Invariants: data is only ever encrypted with the key whose ID is registered in the database, and a key file is never
+//! overwritten. A server with any other key fetches the registered one and retires its own.
+//!
 //! | to find | look in |
 //! |---|---|
 //! | encrypting and decrypting; finding or creating the key | here |
 //! | the key, and the format of encrypted data | `key` |
 //! | the file with the key, and its way to other nodes | `key_file` |
+//! | the periodic check that fetches the key and drives readiness | `watch` |
 //! | the secret for login tokens | `token_pepper` |
 
 mod key;
 mod key_file;
 mod token_pepper;
+mod watch;
 
 use std::sync::Arc;
 
@@ -27,8 +32,9 @@ use tokio::sync::Semaphore;
 use key::{DecryptError, id_of};
 pub use key::{KeyId, SecretKey};
 
-pub use key_file::{KeyFile, watch};
+pub use key_file::KeyFile;
 pub use token_pepper::KeyPepper;
+pub use watch::{KeyStatus, KeyWatch};
 
 /// Reason why a secret cannot be encrypted or decrypted.
 #[derive(Debug, thiserror::Error)]
@@ -55,15 +61,30 @@ pub trait KeyStore: Send + Sync {
     /// Returns the key, if there is one. The error is a clause for the operator.
     fn load(&self) -> Result<Option<SecretKey>, Text>;
 
-    /// Stores the key, or deletes it. The error is a clause for the operator.
-    fn store(&self, key: Option<&SecretKey>) -> Result<(), Text>;
+    /// Like [`Self::load`], but bypasses any cache: an operator may have replaced the key.
+    fn reload(&self) -> Result<Option<SecretKey>, Text> {
+        self.load()
+    }
 
-    /// Asks the other nodes of the cluster for the key; none if no node has one, or there is no cluster.
-    fn ask(&self) -> BoxFuture<'_, Option<SecretKey>>;
+    /// Stores the key durably. The error is a clause for the operator.
+    fn store(&self, key: &SecretKey) -> Result<(), Text>;
 
-    /// Whether none of the running servers has the key that the database needs. They are given by node ID, and include
-    /// this one if it is a server. By default, each of them may have it.
-    fn is_lost(&self, running: Vec<u64>) -> BoxFuture<'_, bool> {
+    /// Switches to a key that [`Self::fetch`] returned. Another copy exists, so this one need not be durable.
+    fn adopt(&self, key: &SecretKey) -> Result<(), Text> {
+        self.store(key)
+    }
+
+    /// Looks for the key with this ID among this server's retired keys and on the other cluster nodes.
+    fn fetch(&self, id: KeyId) -> BoxFuture<'_, Option<SecretKey>>;
+
+    /// Whether this server has a key file, as opposed to no key or one set in the configuration.
+    fn has_file(&self) -> bool {
+        false
+    }
+
+    /// Whether none of the running servers has the key with this ID. They are given by node ID, and include this one if
+    /// it is a server. By default, each of them may have it.
+    fn is_lost(&self, _id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(running.is_empty()))
     }
 
@@ -80,8 +101,8 @@ pub trait KeyStore: Send + Sync {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoKeyStore;
 
-/// Name under which the key ID is stored.
-const KEY_ID_NAME: &str = "sealing.key_id";
+/// Name under which the key ID is registered in [`storage::Secrets`].
+pub const KEY_ID_NAME: &str = "sealing.key_id";
 /// Time without a heartbeat after which a server does not count as running. It may be restarting until then.
 const SILENT_MILLIS: i64 = 60_000;
 
@@ -111,7 +132,7 @@ impl Sealing {
             Ok(Some(key)) => key,
             Ok(None) => self.find_or_create().await?,
             // A lost key can be replaced once no data is left that it encrypted.
-            Err(SealError::Key(_)) if self.is_replaceable().await? => self.replace_lost_key().await?,
+            Err(error @ SealError::Key(_)) => self.replace_unused_key().await?.ok_or(error)?,
             Err(error) => return Err(error),
         };
         Ok(key.seal(context, text))
@@ -126,39 +147,58 @@ impl Sealing {
         match self.find().await {
             Ok(_) => Ok(()),
             // A new key will then be created.
-            Err(SealError::Key(_)) if self.is_replaceable().await? => Ok(()),
+            Err(SealError::Key(_)) if self.replaceable_id().await?.is_some() => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether the database has no encrypted data. Even then, login tokens may need the key.
+    /// Names the encrypted values that an operator must remove before a lost key is replaced. Tokens are not listed,
+    /// because users get new ones by logging in.
     ///
     /// # Errors
     /// If the database fails.
     #[crate::boxed]
-    pub async fn is_unused(&self) -> Result<bool, SealError> {
-        if self.storage.acme().count_sealed().await? > 0 {
-            return Ok(false);
+    pub async fn encrypted_values(&self) -> Result<Vec<String>, SealError> {
+        let mut names = Vec::new();
+        for property in self.storage.properties().list().await? {
+            if property.is_sealed {
+                names.push(format!("property {}", property.name));
+            }
         }
-        let integrations = self.storage.integrations().list().await?;
-        if integrations.iter().any(|it| it.secret.is_some()) {
-            return Ok(false);
+        for integration in self.storage.integrations().list().await? {
+            if integration.secret.is_some() {
+                names.push(format!("{} {}", integration.kind.word(), integration.name));
+            }
         }
-        let properties = self.storage.properties().list().await?;
         let factors = self.storage.second_factors().secrets().await?;
-        let is_sealed = |(_, secret): &(_, Vec<u8>)| id_of(secret).is_some();
-        Ok(!properties.iter().any(|property| property.is_sealed) && !factors.iter().any(is_sealed))
+        if factors.iter().any(|(_, secret)| id_of(secret).is_some()) {
+            names.push("second factors".to_owned());
+        }
+        if self.storage.acme().count_sealed().await? > 0 {
+            names.push("certificates".to_owned());
+        }
+        Ok(names)
     }
 
-    /// Whether the key may be replaced: nothing is encrypted with it, and no running server has it. Such a server would
-    /// use it for login tokens.
-    async fn is_replaceable(&self) -> Result<bool, SealError> {
-        if !self.is_unused().await? {
-            return Ok(false);
+    /// Returns the registered key's ID if that key may be replaced: no value is encrypted with it, and no running server
+    /// has it.
+    async fn replaceable_id(&self) -> Result<Option<KeyId>, SealError> {
+        let Some(id) = self.registered_id().await? else {
+            return Ok(None);
+        };
+        if !self.encrypted_values().await?.is_empty() {
+            return Ok(None);
         }
+        // A key file left over from another database does not mean that this database's key is lost: the server that
+        // has it may simply start later. Replacing it would invalidate every token.
+        if self.key_store.has_file() && self.storage.secrets().has_dependent_tokens().await? {
+            return Ok(None);
+        }
+
         let servers = self.storage.cluster().servers().await?;
         let running = servers.iter().filter(|server| server.silent_millis < SILENT_MILLIS);
-        Ok(self.key_store.is_lost(running.map(|server| server.id).collect()).await)
+        let running = running.map(|server| server.id).collect();
+        Ok(self.key_store.is_lost(id, running).await.then_some(id))
     }
 
     /// Replaces the key that the database needs, if it is lost and nothing is encrypted with it. Uses the key of this
@@ -168,21 +208,25 @@ impl Sealing {
     /// If the new key cannot be stored, or the database fails.
     #[crate::boxed]
     pub async fn replace_unused_key(&self) -> Result<Option<SecretKey>, SealError> {
-        if self.is_replaceable().await? {
-            self.replace_lost_key().await.map(Some)
-        } else {
-            Ok(None)
+        match self.replaceable_id().await? {
+            Some(id) => self.replace_lost_key(id).await.map(Some),
+            None => Ok(None),
         }
     }
 
-    async fn replace_lost_key(&self) -> Result<SecretKey, SealError> {
+    async fn replace_lost_key(&self, id: KeyId) -> Result<SecretKey, SealError> {
         let _turn = self.creation.acquire().await.expect("never closed");
         // Another task may have replaced it meanwhile.
         if let Ok(Some(key)) = self.find().await {
             return Ok(key);
         }
-        if let Some(id) = self.storage.secrets().get(KEY_ID_NAME).await? {
-            self.storage.secrets().forget(KEY_ID_NAME, &id).await?;
+        // An unreadable key file may well hold the key.
+        self.key_store.load().map_err(SealError::Key)?;
+        if self.storage.secrets().forget(KEY_ID_NAME, &id).await? {
+            tracing::warn!(
+                key = HEXLOWER.encode(&id),
+                "replacing the encryption key, which no running server has; existing login tokens become invalid"
+            );
         }
         match self.find().await? {
             Some(key) => Ok(key),
@@ -196,12 +240,17 @@ impl Sealing {
     /// If it cannot be decrypted; the error says what to do.
     #[crate::boxed]
     pub async fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
-        let Some(key) = self.load_or_ask(id_of(sealed)).await? else {
-            return Err(self.missing_key(id_of(sealed)));
+        let damaged = || SealError::Key(text!("it was changed in the database without the key"));
+        let id = id_of(sealed).ok_or_else(damaged)?;
+        let key = match self.key_store.load() {
+            Ok(Some(key)) if key.id() == id => key,
+            _ if self.registered_id().await? == Some(id) => self.obtain(id).await?,
+            // An SSO refresh token can outlive its key. That key decrypts it, but must not displace the registered one.
+            _ => self.key_store.fetch(id).await.ok_or_else(|| self.missing_key(id))?,
         };
         key.open(context, sealed).map_err(|error| match error {
             DecryptError::OtherKey(id) => self.wrong_key(&key, id),
-            DecryptError::Damaged => SealError::Key(text!("it was changed in the database without the key")),
+            DecryptError::Damaged => damaged(),
         })
     }
 
@@ -211,15 +260,13 @@ impl Sealing {
     /// If the key is missing, or it is not the one that the database needs. The error says what to do.
     #[crate::boxed]
     pub async fn find(&self) -> Result<Option<SecretKey>, SealError> {
-        let stored = self.storage.secrets().get(KEY_ID_NAME).await?;
-        let stored: Option<KeyId> = stored.and_then(|id| id.try_into().ok());
-        match (self.load_or_ask(stored).await?, stored) {
-            (Some(key), Some(id)) if key.id() != id => Err(self.wrong_key(&key, id)),
-            (Some(key), Some(_)) => Ok(Some(key)),
-            // An operator provided a key before the first one was created.
-            (Some(key), None) => self.register_key(key).await.map(Some),
-            (None, Some(id)) => Err(self.missing_key(Some(id))),
-            (None, None) => Ok(None),
+        if let Some(id) = self.registered_id().await? {
+            return self.obtain(id).await.map(Some);
+        }
+        match self.key_store.load().map_err(SealError::Key)? {
+            // The key was provided by an operator, or is left over from another database.
+            Some(key) => self.register_key(&key).await.map(Some),
+            None => Ok(None),
         }
     }
 
@@ -229,31 +276,37 @@ impl Sealing {
     /// If it is missing; the error says what to do.
     #[crate::boxed]
     pub async fn check_key(&self) -> Result<(), SealError> {
-        let stored = self.storage.secrets().get(KEY_ID_NAME).await?;
-        let stored: Option<KeyId> = stored.and_then(|id| id.try_into().ok());
+        let stored = self.registered_id().await?;
         match (self.key_store.load().map_err(SealError::Key)?, stored) {
             (Some(key), Some(id)) if key.id() != id => Err(self.wrong_key(&key, id)),
-            (None, Some(id)) => Err(self.missing_key(Some(id))),
+            (None, Some(id)) => Err(self.missing_key(id)),
             _ => Ok(()),
         }
     }
 
-    /// Loads the key. If there is none, gets the key with this ID from another node and stores it.
-    async fn load_or_ask(&self, id: Option<KeyId>) -> Result<Option<SecretKey>, SealError> {
-        if let Some(key) = self.key_store.load().map_err(SealError::Key)? {
-            return Ok(Some(key));
+    async fn registered_id(&self) -> Result<Option<KeyId>, SealError> {
+        let stored = self.storage.secrets().get(KEY_ID_NAME).await?;
+        Ok(stored.and_then(|id| id.try_into().ok()))
+    }
+
+    /// Returns the registered key, which has this ID. If this server has no key or a different one, fetches and adopts it.
+    async fn obtain(&self, id: KeyId) -> Result<SecretKey, SealError> {
+        if let Ok(Some(key)) = self.key_store.load()
+            && key.id() == id
+        {
+            return Ok(key);
         }
-        let Some(id) = id else { return Ok(None) };
-        let Some(key) = self.key_store.ask().await.filter(|key| key.id() == id) else {
-            return Ok(None);
+        let problem = match self.key_store.reload() {
+            Ok(Some(key)) if key.id() == id => return Ok(key),
+            Ok(Some(key)) => self.wrong_key(&key, id),
+            Ok(None) => self.missing_key(id),
+            Err(why) => SealError::Key(why),
         };
-        self.key_store.store(Some(&key)).map_err(SealError::Key)?;
-        tracing::info!(
-            key = HEXLOWER.encode(&id),
-            location = self.key_store.location(),
-            "received the key for secrets from another node"
-        );
-        Ok(Some(key))
+
+        let key = self.key_store.fetch(id).await.ok_or(problem)?;
+        self.key_store.adopt(&key).map_err(SealError::Key)?;
+        tracing::info!(key = HEXLOWER.encode(&id), "switched to the database's encryption key");
+        Ok(key)
     }
 
     /// Returns the key, and creates it if there is none.
@@ -277,44 +330,27 @@ impl Sealing {
     async fn create(&self) -> Result<SecretKey, SealError> {
         let key = SecretKey::generate();
         // Stored before its ID is written to the database: an ID without a key would be useless.
-        self.key_store.store(Some(&key)).map_err(SealError::Key)?;
-        let id = HEXLOWER.encode(&key.id());
-        let made = self.register_key(key).await;
-        match made {
-            Ok(key) => {
-                tracing::info!(
-                    key = id,
-                    location = self.key_store.location(),
-                    "created the key for secrets; keep a copy of it, separate from the database backups"
-                );
-                Ok(key)
-            }
-            Err(SealError::Key(_)) => {
-                self.key_store.store(None).map_err(SealError::Key)?;
-                self.find_other().await
-            }
-            // The ID may have been written although the database reported an error, so the key must stay.
-            Err(error) => Err(error),
+        self.key_store.store(&key).map_err(SealError::Key)?;
+        let registered = self.register_key(&key).await?;
+        if registered == key {
+            tracing::info!(
+                key = HEXLOWER.encode(&key.id()),
+                location = self.key_store.location(),
+                "created the key for secrets; keep a copy of it, separate from the database backups"
+            );
         }
+        Ok(registered)
     }
 
-    /// Gets the key of the server that created one first.
-    async fn find_other(&self) -> Result<SecretKey, SealError> {
-        let stored = self.storage.secrets().get(KEY_ID_NAME).await?;
-        let id: Option<KeyId> = stored.and_then(|id| id.try_into().ok());
-        self.load_or_ask(id).await?.ok_or_else(|| self.missing_key(id))
-    }
-
-    /// Registers this key for all servers that share the database, unless there is one already.
-    async fn register_key(&self, key: SecretKey) -> Result<SecretKey, SealError> {
+    /// Registers this key for all servers that share the database, unless another server was first. Returns the winner.
+    async fn register_key(&self, key: &SecretKey) -> Result<SecretKey, SealError> {
         let stored = self
             .storage
             .secrets()
             .get_or_create(KEY_ID_NAME, || key.id().to_vec())
             .await?;
         match stored.try_into() {
-            Ok(id) if id == key.id() => Ok(key),
-            Ok(id) => Err(self.wrong_key(&key, id)),
+            Ok(id) => self.obtain(id).await,
             Err(_) => Err(SealError::Key(text!("the key ID in the database is not valid"))),
         }
     }
@@ -329,8 +365,8 @@ impl Sealing {
         ))
     }
 
-    fn missing_key(&self, id: Option<KeyId>) -> SealError {
-        let id = id.map_or_else(|| "(unknown ID)".to_owned(), |id| HEXLOWER.encode(&id));
+    fn missing_key(&self, id: KeyId) -> SealError {
+        let id = HEXLOWER.encode(&id);
         SealError::Key(text!(
             "it is encrypted with the key {id}, which this server does not have: copy secret.key from the server that \
              wrote it to {location}",
@@ -344,11 +380,11 @@ impl KeyStore for NoKeyStore {
         Ok(None)
     }
 
-    fn store(&self, _key: Option<&SecretKey>) -> Result<(), Text> {
+    fn store(&self, _key: &SecretKey) -> Result<(), Text> {
         Err(text!("this process cannot store a key"))
     }
 
-    fn ask(&self) -> BoxFuture<'_, Option<SecretKey>> {
+    fn fetch(&self, _id: KeyId) -> BoxFuture<'_, Option<SecretKey>> {
         Box::pin(std::future::ready(None))
     }
 

@@ -19,11 +19,11 @@ pub struct KeyPepper {
 }
 
 /// Result of the last search for the key. With it, a login needs no query for the key, and works without the database.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 enum State {
     #[default]
     Unknown,
-    Found([u8; 32]),
+    Found(SecretKey),
     /// The database needs a key that this server does not have.
     Missing,
 }
@@ -41,16 +41,26 @@ impl KeyPepper {
     /// Records the result of a search for the key. While the key is missing, this server offers no tokens.
     pub(crate) fn record(&self, found: &Result<Option<SecretKey>, SealError>) {
         *self.state.lock() = match found {
-            Ok(Some(key)) => State::Found(key.derive(PURPOSE)),
+            Ok(Some(key)) => State::Found(key.clone()),
             Ok(None) => State::Unknown,
             Err(SealError::Key(_)) => State::Missing,
             Err(_) => return,
         };
     }
 
-    fn known(&self) -> Option<[u8; 32]> {
-        match *self.state.lock() {
-            State::Found(pepper) => Some(pepper),
+    /// Derives a secret from the current key, without a query if the key is known. `None` if this server lacks the key.
+    #[crate::boxed]
+    pub async fn derive(&self, purpose: &str) -> Option<[u8; 32]> {
+        if self.known().is_none() {
+            let found = self.sealing.find_or_create().await.map(Some);
+            self.record(&found.inspect_err(|error| tracing::debug!(%error, purpose, "no encryption key")));
+        }
+        self.known().map(|key| key.derive(purpose))
+    }
+
+    fn known(&self) -> Option<SecretKey> {
+        match &*self.state.lock() {
+            State::Found(key) => Some(key.clone()),
             State::Unknown | State::Missing => None,
         }
     }
@@ -62,13 +72,7 @@ impl TokenPepper for KeyPepper {
     }
 
     fn get(&self) -> PepperReply<'_> {
-        Box::pin(async move {
-            if self.known().is_none() {
-                let found = self.sealing.find_or_create().await.map(Some);
-                self.record(&found.inspect_err(|error| tracing::debug!(%error, "login tokens cannot be used now")));
-            }
-            self.known()
-        })
+        self.derive(PURPOSE)
     }
 }
 
@@ -76,7 +80,7 @@ impl TokenPepper for KeyPepper {
 mod tests {
     use std::future::ready;
 
-    use crate::KeyStore;
+    use crate::{KeyId, KeyStore};
     use futures_util::future::BoxFuture;
     use storage::{Options, Storage};
     use text::Text;
@@ -91,11 +95,11 @@ mod tests {
             Ok(SecretKey::parse(&self.0.repeat(64)))
         }
 
-        fn store(&self, _key: Option<&SecretKey>) -> Result<(), Text> {
+        fn store(&self, _key: &SecretKey) -> Result<(), Text> {
             Ok(())
         }
 
-        fn ask(&self) -> BoxFuture<'_, Option<SecretKey>> {
+        fn fetch(&self, _id: KeyId) -> BoxFuture<'_, Option<SecretKey>> {
             Box::pin(ready(None))
         }
 

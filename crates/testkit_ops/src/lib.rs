@@ -25,7 +25,7 @@ use ops::{
 };
 use parking_lot::Mutex;
 use router::Router;
-use sealing::{KeyStore, Sealing, SecretKey};
+use sealing::{KeyId, KeyStore, Sealing, SecretKey};
 use setting::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use storage::Storage;
 use text::{StaticText, Text};
@@ -229,14 +229,14 @@ impl KeyStore for MemoryKeyStore {
         Ok(self.key.lock().clone())
     }
 
-    fn store(&self, key: Option<&SecretKey>) -> Result<(), Text> {
-        *self.key.lock() = key.cloned();
+    fn store(&self, key: &SecretKey) -> Result<(), Text> {
+        *self.key.lock() = Some(key.clone());
         Ok(())
     }
 
-    fn ask(&self) -> NodeReply<'_, Option<SecretKey>> {
+    fn fetch(&self, id: KeyId) -> NodeReply<'_, Option<SecretKey>> {
         let key = self.other_node.as_ref().and_then(|other| other.key.lock().clone());
-        Box::pin(ready(key))
+        Box::pin(ready(key.filter(|key| key.id() == id)))
     }
 
     fn location(&self) -> String {

@@ -137,8 +137,9 @@ impl Now {
             usage(request, server),
         );
         let snapshot = snapshot.ok();
+        let not_ready = warnings.as_ref().map_or(0, |warnings| warnings.servers_without_key);
         let health = [
-            snapshot.as_ref().map(servers_tile),
+            snapshot.as_ref().map(|snapshot| servers_tile(snapshot, not_ready)),
             self_test.ok().as_ref().map(self_test_tile),
             backup.ok().as_ref().map(backup_tile),
             certificate_tile(&server.certificates),
@@ -157,13 +158,23 @@ impl Now {
     }
 }
 
-fn servers_tile(snapshot: &ClusterSnapshot) -> Tile {
+fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let summary = &snapshot.summary;
     // Alone, this server is no member, but works.
     let working = summary.members.max(1);
     let known = working + summary.failed.len();
     let all = snapshot.status.servers.unwrap_or(0).max(known);
-    let (severity, detail) = servers_state(summary.failed.len(), all - known, summary.slow.len(), working);
+    let (severity, detail) = if not_ready > 0 && summary.failed.is_empty() {
+        (
+            "bad",
+            n(
+                "{0} is not ready|{0} are not ready##number of servers",
+                not_ready as u64,
+            ),
+        )
+    } else {
+        servers_state(summary.failed.len(), all - known, summary.slow.len(), working)
+    };
     Tile {
         label: Label("Servers"),
         path: "/cluster",

@@ -4,7 +4,7 @@ use askama::Template;
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    server::{CheckAgain, DismissWarning, ReadWarnings, RestoreWarning, Warning},
+    server::{CheckAgain, DismissWarning, KEY_TOPIC, ReadWarnings, RestoreWarning, Warning},
 };
 
 use crate::{
@@ -32,6 +32,8 @@ pub(super) struct WarningsView {
     /// Time of the last checks. `None`: no checks yet.
     checked: Option<Timestamp>,
     is_checking: bool,
+    /// Number of servers that are not ready because of their encryption key.
+    pub(super) servers_without_key: usize,
     csrf: String,
 }
 
@@ -56,6 +58,7 @@ const CURES: &[(&str, &str, Label)] = &[
     ("connections", "/settings/connections", Label("Change the limits")),
     ("database", "/database", Label("Go to the database")),
     ("dns", "/manual/domain.html", Label("Show the DNS records")),
+    (KEY_TOPIC.0, "/manual/configuration.html", Label("Read the manual")),
     ("failover", "/manual/failover.html", Label("Read about failover")),
     ("integration", "/integrations", Label("Go to integrations")),
     ("logins", "/lockouts", Label("Show blocked logins")),
@@ -68,7 +71,9 @@ impl WarningsView {
     pub(super) async fn of(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
         let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
+        let about_key = list.warnings.iter().filter(|warning| warning.topic() == KEY_TOPIC.0);
         Some(Self {
+            servers_without_key: about_key.map(|warning| warning.servers.len()).sum(),
             shown: shown.into_iter().map(Row::of).collect(),
             dismissed: dismissed.into_iter().map(Row::of).collect(),
             checked: list.checked_at,

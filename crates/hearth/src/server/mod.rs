@@ -141,7 +141,7 @@ impl Server {
         startup.answer_challenges(&services, listeners.acme);
         let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls);
         let console = console.await?;
-        startup.watch_secret_key(&pins_changed);
+        startup.watch_secret_key(&pins_changed).await;
         startup.serve_at_hosts(UploadService::PREFIX, UploadService::new(links.files.clone()));
         startup.watch_settings(&pins_changed);
         // Clients come last: those that connect at once must find all services.

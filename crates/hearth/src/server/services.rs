@@ -10,6 +10,7 @@ use monitoring::Exporter;
 use ops::{Services, certificates::Vault, logins::Setup, sessions::LocalSessions};
 use proxy65::Proxy;
 use rustls::ServerConfig;
+use sealing::{KeyStatus, KeyWatch};
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, Listener};
@@ -280,12 +281,39 @@ impl Startup<'_> {
         }
     }
 
-    /// Looks for the key for secrets while it is missing. Once it is found, `found` has all settings read again.
-    pub(super) fn watch_secret_key(&self, found: &Arc<Notify>) {
-        let (store, found) = (self.store, Arc::clone(found));
-        let (key, sealing, pepper) = (store.key.clone(), store.sealing.clone(), store.token_pepper.clone());
-        self.background
-            .spawn(|stop| sealing::watch(key, sealing, pepper, found, stop));
+    /// Checks the encryption key now and periodically, and reports the result in `/readyz` and the warnings. Notifies
+    /// `changed` when the settings must be read again.
+    pub(super) async fn watch_secret_key(&self, changed: &Arc<Notify>) {
+        const PART: &str = ops::server::KEY_TOPIC.0;
+        let readiness = Arc::clone(&self.readiness);
+        let health = self.node.health.clone();
+        let report = move |status: KeyStatus| {
+            health.set_key_status(&status);
+            match status {
+                KeyStatus::Ready => readiness.set_ready(PART),
+                KeyStatus::Awaited => readiness.set_not_ready(PART, "this server is waiting for it"),
+                KeyStatus::Failed(why) => readiness.set_not_ready(PART, why.to_string()),
+            }
+        };
+
+        let store = self.store;
+        let mut watch = KeyWatch::new(
+            store.key.clone(),
+            store.sealing.clone(),
+            store.token_pepper.clone(),
+            Arc::clone(changed),
+        );
+        report(watch.check().await);
+        self.background.spawn(|stop| async move {
+            while stop
+                .run_until_cancelled(tokio::time::sleep(watch.interval()))
+                .await
+                .is_some()
+                && let Some(status) = stop.run_until_cancelled(watch.check()).await
+            {
+                report(status);
+            }
+        });
     }
 
     /// Serves a service at a subdomain of each host.

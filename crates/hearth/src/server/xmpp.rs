@@ -131,7 +131,7 @@ impl Xmpp {
             remote_tls.clone(),
             Arc::clone(&certificates),
             remote_settings,
-            dialback_secret(store.sealing.clone()),
+            dialback_secret(store.token_pepper.clone()),
         );
         let remote_servers = remote_servers
             .await
@@ -177,14 +177,10 @@ impl Xmpp {
 }
 
 /// Derives the secret of dialback keys from the key for secrets. So a copy of the database cannot speak for this server.
-fn dialback_secret(sealing: sealing::Sealing) -> s2s::SecretSource {
+fn dialback_secret(pepper: sealing::KeyPepper) -> s2s::SecretSource {
     Box::new(move || {
-        let sealing = sealing.clone();
-        Box::pin(async move {
-            let key = sealing.find_or_create().await;
-            let key = key.inspect_err(|error| tracing::debug!(target: "s2s", %error, "dialback cannot be used now"));
-            key.ok().map(|key| key.derive("dialback"))
-        })
+        let pepper = pepper.clone();
+        Box::pin(async move { pepper.derive("dialback").await })
     })
 }
 

@@ -15,6 +15,9 @@ use crate::{
     server::HealthWarnings,
 };
 
+/// Topic of the warning that a server is not ready because of its encryption key.
+pub const KEY_TOPIC: StaticText = StaticText("encryption key");
+
 /// All warnings at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WarningList {

@@ -418,7 +418,7 @@ async fn second_factor_secret_is_encrypted() {
 
     // With another key, the secret cannot be decrypted, but a recovery code still works.
     let other = testkit_ops::MemoryKeyStore::default();
-    other.store(Some(&SecretKey::generate())).unwrap();
+    other.store(&SecretKey::generate()).unwrap();
     fixture.base = fixture.base.with(|parts| parts.key_store = std::sync::Arc::new(other));
     fixture.wait(60);
     let refused = fixture.enter(&app.code_at(fixture.now())).await.unwrap_err();

@@ -300,7 +300,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         let refused = fixture.call(&local(), SetProperty::of("ldap.password", "x")).await;
         assert!(matches!(refused, Err(OpsError::Sealed(_))), "{refused:?}");
         // The operator copies the key.
-        other.store(Some(&key)).unwrap();
+        other.store(&key).unwrap();
         assert_eq!(held(&fixture, "ldap.password").await, text(SECRET));
     }
 
@@ -407,7 +407,7 @@ async fn server_without_the_key_gets_it_from_another_node() {
 
     // A node with another key does not help.
     let wrong_key_store = MemoryKeyStore::default();
-    wrong_key_store.store(Some(&SecretKey::generate())).unwrap();
+    wrong_key_store.store(&SecretKey::generate()).unwrap();
     let third = MemoryKeyStore {
         other_node: Some(Arc::new(wrong_key_store)),
         ..MemoryKeyStore::default()
