@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use crate::{
     BackupList, BackupSettings, CopyError, State,
     archive::Entries,
+    key::BackupKey,
     list::is_busy,
     place::{file_name, files_in, missing, path, time_in},
 };
@@ -265,10 +266,14 @@ impl Keeper {
     }
 }
 
-/// Checks that a backup is complete and undamaged. Returns whether it has the uploaded files.
+/// Checks that a backup is complete, undamaged and has the right key. Returns whether it has the uploaded files.
 async fn read_to_end(parts: Parts) -> Result<bool, Text> {
     let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
-    while entries.next().await.map_err(|error| error.text())?.is_some() {}
+    let mut key = BackupKey::default();
+    while let Some(entry) = entries.next().await.map_err(|error| error.text())? {
+        key.read_entry(&entry).map_err(|error| error.text())?;
+    }
+    key.verify()?;
     Ok(info.has_files)
 }
 

@@ -9,12 +9,14 @@
 //! | one account or room of a backup | `extract` |
 //! | reading a backup; the restore | `restore` |
 //! | the key for secrets and the certificates of this server | `local_files` |
+//! | whether the key in a backup matches its data | `key` |
 //! | format of the file | here, and `archive` |
 
 mod archive;
 mod extract;
 mod file;
 mod keeper;
+mod key;
 mod list;
 mod local_files;
 mod place;
@@ -82,6 +84,8 @@ pub struct BackupInfo {
 const INFO: &str = "hearth-backup.json";
 /// Name of the entry with the [`ServerFiles`].
 const SERVER: &str = "server.json";
+/// Name of the encryption key among the [`ServerFiles`].
+const KEY: &str = "secret.key";
 /// Beginning of the names of the entries with tables: `tables/accounts/000001.jsonl`.
 const TABLES: &str = "tables/";
 /// Beginning of the names of the entries with contents of uploaded files: `files/ID/000001`.

@@ -22,7 +22,7 @@ pub struct BackupList {
 pub enum State {
     /// It is being written, or read back for the first time.
     Running,
-    /// It was read back to its end, and its hash is right.
+    /// It was read back to its end, and its hash and encryption key are right.
     Good,
     /// It was written or found, but not read back.
     Unchecked,

@@ -13,10 +13,8 @@ use anyhow::{Context, anyhow, bail};
 use sealing::{KeyFile, KeyStore as _, SecretKey};
 use text::{Text, text};
 
-use crate::ServerFiles;
+use crate::{KEY, ServerFiles};
 
-/// Name of the key in a backup.
-const KEY: &str = "secret.key";
 /// Beginning of the names of certificates in a backup.
 const CERTIFICATES: &str = "certs/";
 
@@ -36,17 +34,13 @@ impl LocalFiles {
         }
     }
 
-    /// Writes the files of a backup. Others stay.
+    /// Writes a backup's certificates, and the key from [`crate::BackupFile::key`]. Other files stay.
     ///
     /// # Errors
     /// If one is not valid, or cannot be written.
-    pub fn write(&self, files: &BTreeMap<String, String>) -> anyhow::Result<()> {
-        if let Some(key) = files.get(KEY) {
-            let key = SecretKey::parse(key).context("the backup has no valid key for secrets")?;
-            // A key in the configuration was compared before.
-            if !matches!(self.key.load(), Ok(Some(present)) if present == key) {
-                self.key.store(&key).map_err(|why| anyhow!("{why}"))?;
-            }
+    pub fn write(&self, key: Option<&SecretKey>, files: &BTreeMap<String, String>) -> anyhow::Result<()> {
+        if let Some(key) = key {
+            self.key.store(key).map_err(|why| anyhow!("{why}"))?;
         }
         for (name, content) in files {
             let Some(name) = name.strip_prefix(CERTIFICATES) else {
@@ -73,11 +67,10 @@ impl LocalFiles {
     }
 }
 
-/// Reason why the configuration does not fit a backup with these files: it sets another key for secrets.
-pub fn key_conflict(configured: Option<&str>, files: &BTreeMap<String, String>) -> Option<String> {
+/// Reason why the configuration does not fit a backup that needs this key: it sets another key for secrets.
+pub fn key_conflict(configured: Option<&str>, needed: Option<&SecretKey>) -> Option<String> {
     let configured = configured.and_then(SecretKey::parse)?;
-    let needed = SecretKey::parse(files.get(KEY)?)?;
-    (configured != needed).then(|| {
+    (configured != *needed?).then(|| {
         "the configuration sets secret_key, but the backup needs another key: remove secret_key from the \
          configuration, and the restore writes the right one to the data directory"
             .to_owned()

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fs::File, path::Path};
 
 use files::{Files, RestoredContent};
+use sealing::{KeyFile, SecretKey};
 use storage::{Options, Restore, RestoreError, Storage};
 use text::Text;
 
@@ -10,7 +11,7 @@ use super::{
     BackupInfo, FILES, INFO, SERVER, TABLES,
     archive::{ArchiveError, ArchiveReader},
 };
-use crate::CopyError;
+use crate::{CopyError, key::BackupKey};
 
 /// A backup that is complete and undamaged.
 pub struct BackupFile {
@@ -18,6 +19,7 @@ pub struct BackupFile {
     file: File,
     info: BackupInfo,
     server: BTreeMap<String, String>,
+    key: BackupKey,
 }
 
 /// Reason why a backup cannot be restored.
@@ -46,12 +48,28 @@ impl BackupFile {
         let first = first.filter(|entry| entry.name == INFO).ok_or(ArchiveError::Other)?;
         let info = first.parse()?;
         let mut server = BTreeMap::new();
+        let mut key = BackupKey::default();
         while let Some(entry) = reader.next_entry()? {
+            key.read_entry(&entry)?;
             if entry.name == SERVER {
                 server = entry.parse()?;
             }
         }
-        Ok(Self { file, info, server })
+        Ok(Self {
+            file,
+            info,
+            server,
+            key,
+        })
+    }
+
+    /// Returns the encryption key for the backup's data: the one in the backup if it matches, or else a matching current
+    /// or retired key of this server. `None` if the data needs no key and the backup has none.
+    ///
+    /// # Errors
+    /// If no key matches.
+    pub fn key(&self, local: &KeyFile) -> Result<Option<SecretKey>, Text> {
+        self.key.resolve(local)
     }
 
     /// Facts about the backup.

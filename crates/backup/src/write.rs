@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use files::Files;
 use futures_util::StreamExt;
+use sealing::{SealError, Sealing};
 use serde::Serialize;
 use storage::{FileFilter, Storage, StoredFile};
 use text::text;
 use tokio::{sync::mpsc::Sender, time::timeout};
 
-use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter};
+use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter, key::BackupKey};
 
 /// The sources of a backup.
 pub struct Contents<'a> {
     /// The database.
     pub storage: &'a Storage,
+    /// Fetches the database's encryption key if this server lacks it.
+    pub sealing: &'a Sealing,
     /// The key for secrets, and the certificates.
     pub server_files: &'a dyn ServerFiles,
     /// The uploaded files, if they are part of it.
@@ -39,12 +42,20 @@ impl Contents<'_> {
     /// Sends the parts of a backup with the data of this moment.
     ///
     /// # Errors
-    /// If the database fails, or nobody takes the parts. Then the backup is not complete.
+    /// If this server lacks the encryption key, the database fails, or nobody takes the parts. Then the backup is not
+    /// complete.
     #[crate::boxed]
     pub async fn write(&self, to: &Sender<Vec<u8>>) -> Result<(), CopyError> {
+        self.sealing.find().await.map_err(|error| match error {
+            SealError::Key(why) => CopyError::Other(text!("this server cannot decrypt secret data: {why}")),
+            SealError::Storage(error) => CopyError::Storage(error),
+        })?;
+
         let with_files = self.uploads.is_some();
-        let server = self.server_files.read().map_err(CopyError::Other)?;
         let mut snapshot = self.storage.backups().snapshot(with_files).await?;
+        let server = self.server_files.read().map_err(CopyError::Other)?;
+        let mut key = BackupKey::default();
+        key.read_server_files(&server);
         let info = BackupInfo {
             program: env!("CARGO_PKG_VERSION").to_owned(),
             created_at: self.storage.now(),
@@ -60,9 +71,12 @@ impl Contents<'_> {
         let mut number = 0;
         while let Some(part) = snapshot.next_part().await? {
             number += 1;
+            key.read_rows(part.table, &part.lines);
             let name = format!("{TABLES}{}/{number:06}.jsonl", part.table);
             output.add(name, part.lines).await?;
         }
+        // Another node may have created or replaced the key just before the snapshot.
+        key.verify().map_err(CopyError::Other)?;
         if let Some(uploads) = self.uploads {
             self.write_files(uploads, &mut output).await?;
         }

@@ -49,7 +49,7 @@ impl Handmade for Save {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let files = Some(!self.without_files);
-        save(client, &CreateBackup { files }, &self.file).await
+        save(client, &CreateBackup { files }, &self.file, "has everything").await
     }
 }
 
@@ -95,7 +95,13 @@ impl Handmade for Fetch {
     const COMMAND: &str = "backup.download";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        save(client, &DownloadBackup { backup: self.backup }, &self.file).await
+        save(
+            client,
+            &DownloadBackup { backup: self.backup },
+            &self.file,
+            "was downloaded",
+        )
+        .await
     }
 }
 
@@ -165,7 +171,7 @@ async fn wait_for(client: &mut Client, mut backup: Backup) -> Result<(), Failure
 }
 
 /// Writes the result of a request to a new file.
-async fn save<O>(client: &mut Client, request: &O, path: &Path) -> Result<(), Failure>
+async fn save<O>(client: &mut Client, request: &O, path: &Path, outcome: &str) -> Result<(), Failure>
 where
     O: Operation<Output = Download> + Serialize,
 {
@@ -186,7 +192,7 @@ where
     }
     let bytes = save_backup(backup, path).await?;
     let done = format!(
-        "{file} has everything, {bytes} bytes. Keep it as safe as a password: whoever has it can read all messages, and \
+        "{file} {outcome}, {bytes} bytes. Keep it as safe as a password: whoever has it can read all messages, and \
          imitate this server."
     );
     client

@@ -7,6 +7,7 @@ use clap::Args;
 use cli::{Confirmation, Failure, Output};
 use nix::unistd::Uid;
 use ops::{audit::Audit, time_text};
+use sealing::KeyStore as _;
 use serde_json::json;
 use storage::{RestoreError, Storage};
 
@@ -26,6 +27,9 @@ pub(crate) struct RestoreOptions {
     /// Replace all data, if the database has accounts already.
     #[arg(long)]
     replace: bool,
+    /// Restore even if the encryption key for the backup's data is missing. Secrets stay unreadable without it.
+    #[arg(long)]
+    without_key: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -38,7 +42,22 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (config, file) = (&configuration.config, options.file.display());
     let backup = BackupFile::open(&options.file).map_err(|why| Failure::Operation(format!("{file}: {why}")))?;
-    if let Some(why) = key_conflict(config.secret.key.as_deref(), backup.server_files()) {
+    let key = config.key_file();
+    let (restored_key, next_step) = match backup.key(&key) {
+        Ok(found) => (found, "You can start the server now."),
+        Err(_) if options.without_key => (
+            None,
+            "The encryption key is missing: run `hearth check` for the next steps.",
+        ),
+        Err(why) => {
+            return Err(Failure::Operation(format!(
+                "nothing was restored: {why}. Copy secret.key from a server that has this key to {}, or use \
+                 --without-key if it is lost",
+                key.location()
+            )));
+        }
+    };
+    if let Some(why) = key_conflict(config.secret.key.as_deref(), restored_key.as_ref()) {
         return Err(Failure::Usage(why));
     }
     let made_at = backup.info().created_at;
@@ -66,8 +85,8 @@ pub(super) async fn run(
         .map_err(failure)?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
     restored.map_err(|error| describe(&error))?;
-    let key = config.key_file();
-    LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates()).write(backup.server_files())?;
+    LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())
+        .write(restored_key.as_ref(), backup.server_files())?;
 
     let storage = checks::opened(config, Storage::open(&storage_options).await)
         .await
@@ -103,7 +122,7 @@ pub(super) async fn run(
     let done = json!({ "made": made_at, "accounts": accounts });
     output.print(
         &done,
-        format!("restored the backup of {made}; accounts: {accounts}. You can start the server now."),
+        format!("restored the backup of {made}; accounts: {accounts}. {next_step}"),
     )
 }
 

@@ -68,6 +68,7 @@ impl Operation for CreateBackup {
         let work = tokio::spawn(async move {
             let contents = Contents {
                 storage: &services.storage,
+                sealing: &services.sealing,
                 server_files: &*services.server_files,
                 uploads: self.files.unwrap_or(true).then_some(&services.files),
             };

@@ -1,0 +1,57 @@
+//! Checks a backup's encryption key against the key ID in its data.
+
+use std::collections::BTreeMap;
+
+use data_encoding::HEXLOWER;
+use sealing::{KEY_ID_NAME, KeyFile, KeyId, SecretKey};
+use storage::Secrets;
+use text::{Text, text};
+
+use crate::{ArchiveError, KEY, SERVER, TABLES, archive::Entry};
+
+/// The key that a backup contains and the key that its data needs. They can differ in backups made by Hearth 0.1.0.
+#[derive(Default)]
+pub(crate) struct BackupKey {
+    included: Option<SecretKey>,
+    needed: Option<KeyId>,
+}
+
+impl BackupKey {
+    pub(crate) fn read_entry(&mut self, entry: &Entry) -> Result<(), ArchiveError> {
+        if entry.name == SERVER {
+            self.read_server_files(&entry.parse()?);
+        } else if let Some(table) = entry.part_of(TABLES) {
+            self.read_rows(table, &entry.content);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read_server_files(&mut self, files: &BTreeMap<String, String>) {
+        self.included = files.get(KEY).and_then(|key| SecretKey::parse(key));
+    }
+
+    pub(crate) fn read_rows(&mut self, table: &str, lines: &[u8]) {
+        if let Some(id) = Secrets::find_in_backup(table, lines, KEY_ID_NAME) {
+            self.needed = id.try_into().ok();
+        }
+    }
+
+    /// Fails if the backup does not contain the key that its data needs.
+    pub(crate) fn verify(&self) -> Result<(), Text> {
+        match self.needed {
+            Some(id) if self.included.as_ref().map(SecretKey::id) != Some(id) => Err(text!(
+                "the backup does not contain the encryption key {id}, which its data needs",
+                id = HEXLOWER.encode(&id)
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the key for the backup's data, from the backup or else from this server.
+    pub(crate) fn resolve(&self, local: &KeyFile) -> Result<Option<SecretKey>, Text> {
+        match self.verify() {
+            Ok(()) => Ok(self.included.clone()),
+            Err(why) => self.needed.and_then(|id| local.find_local(id)).map(Some).ok_or(why),
+        }
+    }
+}
