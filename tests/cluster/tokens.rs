@@ -2,58 +2,18 @@
 
 use std::net::SocketAddr;
 
-use anyhow::{Context as _, Result, ensure};
-use protocol::{
-    Element, ns,
-    sasl::{hashed_token, payload},
-};
-use testkit::wire::Wire;
-use tests::support::process::DOMAIN;
+use anyhow::Result;
+use testkit::tokens;
 
 use crate::person::{PASSWORD, Person};
 
-const MECHANISM: &str = "HT-SHA-256-NONE";
-
 /// Logs in with the password, and returns a new token.
 pub(crate) async fn request(address: SocketAddr, name: &str) -> Result<String> {
-    let request = format!("<request-token xmlns='{}' mechanism='{MECHANISM}'/>", ns::FAST);
-    let (_, success) = authenticate(address, "PLAIN", format!("\0{name}\0{PASSWORD}").as_bytes(), &request).await?;
-    let token = success.find("token", ns::FAST).and_then(|token| token.get("token"));
-    Ok(token.with_context(|| success.to_xml())?.to_owned())
+    tokens::request(address, name, PASSWORD).await
 }
 
 /// Logs in with a token, binds a resource with carbons, requests the roster and sends presence.
 pub(crate) async fn go_online(address: SocketAddr, name: &str, token: &str) -> Result<Person> {
-    let requests = format!(
-        "<fast xmlns='{}'/><bind xmlns='{}'><tag>Phone</tag><enable xmlns='{}'/></bind>",
-        ns::FAST,
-        ns::BIND2,
-        ns::CARBONS
-    );
-    let (wire, success) = authenticate(
-        address,
-        MECHANISM,
-        &hashed_token::initiator(name, token, &[]),
-        &requests,
-    )
-    .await?;
-    let jid = success
-        .find("authorization-identifier", ns::SASL2)
-        .context("no address")?;
-    Person::over(jid.own_text().parse()?, wire).become_available().await
-}
-
-async fn authenticate(address: SocketAddr, mechanism: &str, initial: &[u8], requests: &str) -> Result<(Wire, Element)> {
-    let mut wire = Wire::tls(address, DOMAIN).await?;
-    wire.open(DOMAIN).await;
-    wire.send(format!(
-        "<authenticate xmlns='{}' mechanism='{mechanism}'><initial-response>{}</initial-response>\
-         <user-agent id='d4565fa7-4d72-4749-b3d3-740edbf87770'/>{requests}</authenticate>",
-        ns::SASL2,
-        payload::encode_initial(initial)
-    ))
-    .await;
-    let answer = wire.element().await;
-    ensure!(answer.is("success", ns::SASL2), "{}", answer.to_xml());
-    Ok((wire, answer))
+    let (jid, wire) = tokens::log_in(address, name, token).await?;
+    Person::over(jid, wire).become_available().await
 }

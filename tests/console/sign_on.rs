@@ -65,25 +65,8 @@ impl Organisation {
             .hearth(&["source", "compare", DOMAIN, "oidc"], "")
     }
 
-    /// Begins a login at a listener, and logs in at the provider. Returns the path and query of the way back.
-    fn authorize(&self, browser: &mut Browser, name: &str, next: &str) -> Result<String> {
-        let issuer = Url::parse(&self.provider.issuer())?;
-        let mut at_provider = Browser::new(SocketAddr::from(([127, 0, 0, 1], issuer.port().context("a port")?)));
-        let mut answer = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&next={next}"));
-        loop {
-            ensure!(answer.status == 303, "{answer:?}\n{}", self.provider.log());
-            let url = issuer.join(answer.header("location"))?;
-            let path = url[url::Position::BeforePath..].to_owned();
-            answer = match url.path() {
-                "/sign-on/callback" => return Ok(path),
-                asks if asks.starts_with("/interaction") => at_provider.post_raw(&path, &[("login", name)]),
-                _ => at_provider.get(&path),
-            };
-        }
-    }
-
     fn sign_on(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Answer> {
-        let back = self.authorize(browser, name, next)?;
+        let back = authorize(&self.provider, browser, name, next)?;
         Ok(browser.get(&back))
     }
 
@@ -115,6 +98,23 @@ impl Organisation {
             .env("XMPP_CERTIFICATE", server.certificate()?)
             .env("PASSWORD", password);
         Ok(block_in_place(|| child::run(&mut python, ""))?.contains("logged in"))
+    }
+}
+
+/// Begins a login at a listener, and logs in at the provider. Returns the path and query of the way back.
+pub(crate) fn authorize(provider: &Provider, browser: &mut Browser, name: &str, next: &str) -> Result<String> {
+    let issuer = Url::parse(&provider.issuer())?;
+    let mut at_provider = Browser::new(SocketAddr::from(([127, 0, 0, 1], issuer.port().context("a port")?)));
+    let mut answer = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&next={next}"));
+    loop {
+        ensure!(answer.status == 303, "{answer:?}\n{}", provider.log());
+        let url = issuer.join(answer.header("location"))?;
+        let path = url[url::Position::BeforePath..].to_owned();
+        answer = match url.path() {
+            "/sign-on/callback" => return Ok(path),
+            asks if asks.starts_with("/interaction") => at_provider.post_raw(&path, &[("login", name)]),
+            _ => at_provider.get(&path),
+        };
     }
 }
 
@@ -237,13 +237,13 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
         unreachable!()
     };
     let mut kim = web(first);
-    let back = organisation.authorize(&mut kim, "kim", "//evil.example")?;
+    let back = authorize(&organisation.provider, &mut kim, "kim", "//evil.example")?;
     let (mut stranger, mut replay) = (web(first), kim.clone());
     stranger.get(&back).says(200, "repeated=yes");
     stranger
         .get(&format!("{back}&repeated=yes"))
         .says(400, "another browser");
-    organisation.authorize(&mut stranger, "ada", "/")?;
+    authorize(&organisation.provider, &mut stranger, "ada", "/")?;
     stranger.get(&back).says(403, "belongs to a different login");
     kim.address = web(second).address;
     kim.get(&back).redirects_to("/");

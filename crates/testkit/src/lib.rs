@@ -19,6 +19,7 @@ pub mod test_cluster;
 pub mod test_rooms;
 pub mod test_router;
 pub mod test_servers;
+pub mod tokens;
 pub mod traces;
 pub mod uploads;
 pub mod web_client;

@@ -1,0 +1,64 @@
+//! The login of today's apps: XEP-0388 (SASL2) with XEP-0386 (Bind 2) and a token of XEP-0484 (FAST).
+
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use protocol::{
+    Element, Jid, ns,
+    sasl::{hashed_token, payload},
+};
+
+use crate::wire::Wire;
+
+const DOMAIN: &str = "localhost";
+const MECHANISM: &str = "HT-SHA-256-NONE";
+
+/// Logs in with the password, and returns a new token.
+///
+/// # Errors
+/// If the login fails, or the server issues no token.
+pub async fn request(address: SocketAddr, name: &str, password: &str) -> Result<String> {
+    let request = format!("<request-token xmlns='{}' mechanism='{MECHANISM}'/>", ns::FAST);
+    let (_, success) = authenticate(address, "PLAIN", format!("\0{name}\0{password}").as_bytes(), &request).await?;
+    let token = success.find("token", ns::FAST).and_then(|token| token.get("token"));
+    Ok(token.with_context(|| success.to_xml())?.to_owned())
+}
+
+/// Logs in with a token and binds a resource with carbons. Returns the full JID and the stream.
+///
+/// # Errors
+/// If the login fails.
+pub async fn log_in(address: SocketAddr, name: &str, token: &str) -> Result<(Jid, Wire)> {
+    let requests = format!(
+        "<fast xmlns='{}'/><bind xmlns='{}'><tag>Phone</tag><enable xmlns='{}'/></bind>",
+        ns::FAST,
+        ns::BIND2,
+        ns::CARBONS
+    );
+    let (wire, success) = authenticate(
+        address,
+        MECHANISM,
+        &hashed_token::initiator(name, token, &[]),
+        &requests,
+    )
+    .await?;
+    let jid = success
+        .find("authorization-identifier", ns::SASL2)
+        .context("no address")?;
+    Ok((jid.own_text().parse()?, wire))
+}
+
+async fn authenticate(address: SocketAddr, mechanism: &str, initial: &[u8], requests: &str) -> Result<(Wire, Element)> {
+    let mut wire = Wire::tls(address, DOMAIN).await?;
+    wire.open(DOMAIN).await;
+    wire.send(format!(
+        "<authenticate xmlns='{}' mechanism='{mechanism}'><initial-response>{}</initial-response>\
+         <user-agent id='d4565fa7-4d72-4749-b3d3-740edbf87770'/>{requests}</authenticate>",
+        ns::SASL2,
+        payload::encode_initial(initial)
+    ))
+    .await;
+    let answer = wire.element().await;
+    ensure!(answer.is("success", ns::SASL2), "{}", answer.to_xml());
+    Ok((wire, answer))
+}
