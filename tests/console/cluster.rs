@@ -1,6 +1,8 @@
 //! The console in a cluster of three servers: live updates on all of their pages, and a server that stops answering.
 
 pub(crate) mod fleet;
+mod joined;
+mod key;
 mod programs;
 mod slow;
 
