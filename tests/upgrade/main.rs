@@ -8,6 +8,7 @@
 //! `cluster/rolling.rs` upgrades a running cluster.
 
 mod contents;
+mod wrong_key;
 
 use std::fs;
 use std::path::{Path, PathBuf};
