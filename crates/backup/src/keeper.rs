@@ -6,7 +6,7 @@ use files::Files;
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use jiff::Timestamp;
 use setting::Live;
-use storage::{BackupRecord, Storage, StorageError};
+use storage::{BackupRecord, ClockStatus, Storage, StorageError};
 use text::{Text, Translatable, text};
 use tokio::sync::Notify;
 
@@ -240,6 +240,10 @@ impl Keeper {
     /// Deletes the backups that are no longer kept, as far as this server can reach them. Returns their number.
     pub(crate) async fn delete_expired(&self, is_senior: bool) -> Result<u64, CopyError> {
         let storage = &self.parts.storage;
+        // Rotation goes by date, and a clock jump makes an extra backup due.
+        if storage.clock().status() != ClockStatus::Trusted {
+            return Ok(0);
+        }
         let (list, mut deleted) = (BackupList::read(storage).await?, 0);
         for record in list.expired(&self.settings()) {
             let is_own = record.server == self.parts.server;

@@ -34,6 +34,8 @@ pub enum State {
 
 /// Delay after a failure: a backup can be a lot of work.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
+/// How far in the future a backup may be dated and still count for the schedule.
+const FUTURE_MAX: Duration = Duration::from_secs(3600);
 /// Number of failed attempts that stay in the list.
 const FAILURES_KEPT: usize = 10;
 
@@ -79,8 +81,12 @@ impl BackupList {
         })
     }
 
+    /// Leaves out backups that a wrong clock has dated in the future: they would postpone and push out all real ones.
     fn states(&self) -> impl Iterator<Item = (&BackupRecord, State)> {
-        self.records.iter().map(|record| (record, State::of(record, self.now)))
+        self.records
+            .iter()
+            .filter(|record| record.started_at <= storage::later(self.now, FUTURE_MAX))
+            .map(|record| (record, State::of(record, self.now)))
     }
 
     /// The newest backup in this state.
@@ -214,6 +220,14 @@ mod tests {
             let next = list(kinds).next_at(&settings(days, hour));
             assert_eq!(next, expected.map(at), "{kinds} {days} {hour}");
         }
+    }
+
+    #[test]
+    fn backups_dated_in_the_future_neither_postpone_nor_push_out_others() {
+        let mut list = list("ggg");
+        list.records[0].started_at = at(10_000);
+        assert_eq!(list.next_at(&settings(1, 2)), Some(at(122)));
+        assert!(list.expired(&settings(1, 2)).is_empty());
     }
 
     #[test]

@@ -362,7 +362,7 @@ pub(crate) async fn synchronize(
             continue;
         }
         // XEP-0198 §5: a stanza that is sent again has its original time.
-        delivery.add_delay();
+        delivery.add_delay(server.router.storage().clock());
         outbox.push(delivery);
     }
     // After a timeout the client repeats stanzas, and their recipients may see duplicates.

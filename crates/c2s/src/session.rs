@@ -24,7 +24,6 @@ use std::{
 use limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Delivery, InboxEvent, slow_reader};
-use storage::{Clock, SystemClock};
 use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, random_id};
 
 use crate::{
@@ -145,6 +144,7 @@ impl ConnectedStream {
         let timers = StreamTimers::new(settings.timeouts(), rate);
         bound.record_state();
         bound.session.set_connected();
+        let connected_at = server.router.storage().now_micros();
         Self {
             server,
             settings,
@@ -153,7 +153,7 @@ impl ConnectedStream {
             timers,
             answers: WaitingAnswers::default(),
             postponed: PostponedFrames::default(),
-            connected_at: SystemClock.now_micros(),
+            connected_at,
         }
     }
 

@@ -72,7 +72,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
 /// Also deletes the messages that archives no longer keep.
 async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome {
     let settings = settings.load_full();
-    let unused_since = storage.days_ago(settings.devices.keep_days);
+    let unused_since = storage.cutoff_days(settings.devices.keep_days);
     let messages = storage.held().delete_expired().await?
         + storage.log().delete_expired().await?
         + storage.log().apply_archive_limits(settings.archive.limits).await?;

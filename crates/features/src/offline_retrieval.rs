@@ -21,7 +21,7 @@ use router::{
     Account, Answer, Context, Disco, Feature, IqPayload, LockError, LogCursor, Request, Session, To, Xep, async_trait,
     read_stored,
 };
-use storage::{LOG_PAGE_BYTES, LogId, StoredMessage};
+use storage::{LOG_PAGE_BYTES, LogId, ServerClock, StoredMessage};
 
 use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::Quota};
 
@@ -231,7 +231,10 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
     if !rest.is_empty() || (bytes > LOG_PAGE_BYTES && rows.len() > 1) {
         return Err(too_many());
     }
-    for message in rows.iter().filter_map(|row| message(&session.account, row)) {
+    for message in rows
+        .iter()
+        .filter_map(|row| message(&session.account, row, cx.storage().clock()))
+    {
         send_to_session(session, message);
     }
     Ok(())
@@ -244,7 +247,7 @@ fn too_many() -> StanzaError {
     )
 }
 
-fn message(account: &Account, row: &StoredMessage) -> Option<Stanza> {
-    let message = read_stored(account, row)?;
+fn message(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
+    let message = read_stored(account, row, clock)?;
     Some(message.child(&mark(&row.id.to_string())))
 }

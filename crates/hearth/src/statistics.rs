@@ -143,8 +143,8 @@ impl Statistics {
             let sessions = sessions.get(&host).copied().unwrap_or(0);
             statistics.record(id, at, sessions).await?;
         }
-        let kept = storage::days(STATISTICS_DAYS_MAX);
-        statistics.prune(at - kept).await.map(|_| ())
+        let cutoff = self.router.storage().cutoff_days(STATISTICS_DAYS_MAX);
+        statistics.prune(cutoff).await.map(|_| ())
     }
 
     /// The enabled hosts in the database. The router may still have one that was deleted a moment ago, as the page for

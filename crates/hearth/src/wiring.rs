@@ -21,13 +21,13 @@ use ops::{
 use sealing::Sealing;
 use setting::Current;
 use sources::Sources;
-use storage::{Host, Storage, StorageError, SystemClock};
+use storage::{Host, Storage, StorageError};
 
 use crate::links::Links;
 use certificates::{AcmeLocal, CertificateManager};
 use config::{Config, Configuration, mask_url};
 
-/// The authenticator, with the system's clock and random source. Without a pepper, there are no login tokens.
+/// The authenticator, with the checked clock and the system's random source. Without a pepper, there are no login tokens.
 pub(crate) async fn authenticator(
     storage: &Storage,
     settings: &Current,
@@ -37,7 +37,7 @@ pub(crate) async fn authenticator(
         storage.clone(),
         settings.read(),
         token_pepper,
-        Arc::new(SystemClock),
+        storage.clock().clone(),
         Arc::new(SystemRandom),
     )
     .await?;

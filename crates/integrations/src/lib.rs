@@ -172,11 +172,11 @@ impl Integrations {
                     events.number(newest, storage.now()).await?;
                 }
                 events
-                    .expire(storage.days_ago(settings.keep_days), settings.max_bytes)
+                    .expire(storage.cutoff_days(settings.keep_days), settings.max_bytes)
                     .await?;
                 storage
                     .idempotency_keys()
-                    .forget_before(storage::earlier(storage.now(), KEYS_KEPT))
+                    .forget_before(storage.clock().cutoff(KEYS_KEPT))
                     .await?;
                 Ok(Done::quietly())
             },

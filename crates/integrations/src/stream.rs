@@ -111,7 +111,8 @@ impl Integrations {
             .flat_map(storage::EventBlock::events)
             .filter(|(it, _)| *it > after)
         {
-            let (id, json) = (record.id(), record.to_json(position, filter));
+            let id = record.id();
+            let json = record.to_json(position, filter, self.storage.clock());
             page.events.extend(json.map(|json| EventLine { position, id, json }));
             page.end = position;
         }
@@ -159,7 +160,7 @@ impl Integrations {
             return Ok(());
         };
         // A clock that is far ahead must not spread to the IDs of messages.
-        if newest.time() < storage::later(self.storage.now(), storage::days(1)) {
+        if self.storage.clock().time_of(newest) < storage::later(self.storage.now(), storage::days(1)) {
             self.storage.log().observe(newest);
         }
         // An earlier event may still be on its way to the database, above all after an outage. A dead node soon leaves.

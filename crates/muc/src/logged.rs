@@ -9,7 +9,7 @@ use protocol::{
     },
 };
 use serde::{Deserialize, Serialize};
-use storage::{LogDirection, LogId, LogOwner, RoomNumber, StoredMessage};
+use storage::{LogDirection, LogId, LogOwner, RoomNumber, ServerClock, StoredMessage};
 
 /// Namespace of the private element in rows. Nobody outside of the cluster sees it.
 const PRIVATE: &str = "urn:hearth:room";
@@ -107,8 +107,8 @@ impl Logged {
     }
 
     /// The message for somebody who enters later (§7.2.13).
-    pub(crate) fn old(&self, room: &Jid) -> Stanza {
-        let delay = Delay::since(room.clone(), self.id.timestamp());
+    pub(crate) fn old(&self, room: &Jid, clock: &ServerClock) -> Stanza {
+        let delay = Delay::since(room.clone(), clock.micros_of(self.id));
         self.live(room).child(&delay.to_element())
     }
 

@@ -52,7 +52,7 @@ pub(crate) async fn facts(
     request: &Request,
 ) -> Result<Facts, StanzaError> {
     check_rules(cx, state, (sender, stanza), request)?;
-    let mut facts = Facts::of_room(shared, cx.node());
+    let mut facts = Facts::of_room(shared, cx);
     match request {
         Request::Presence(PresenceRequest::Join(_) | PresenceRequest::Update(_)) => {
             facts.standing = Standing::of(cx, state, sender);

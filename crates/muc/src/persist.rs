@@ -247,7 +247,7 @@ pub(crate) fn append(
     };
     let row = StoredMessage {
         stranger: stranger.map(str::to_owned),
-        ..message.to_row(room, expiry(state, settings, message))
+        ..message.to_row(room, expiry(state, settings, log.clock().micros_of(message.id)))
     };
     let event = room_events::message(cx, &state.address, message, true);
     log.append_with(row, Vec::from_iter(event)).map(Some)
@@ -272,10 +272,10 @@ pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) 
 }
 
 /// Time at which a message is deleted, in microseconds since 1970.
-fn expiry(state: &RoomState, settings: &Settings, message: &Logged) -> Option<i64> {
+fn expiry(state: &RoomState, settings: &Settings, sent_at: i64) -> Option<i64> {
     let days = match state.config.is_archived {
         true => settings.archive_days,
         false => HISTORY_DAYS,
     };
-    (days > 0).then(|| message.id.timestamp() + i64::from(days) * DAY_MICROS)
+    (days > 0).then(|| sent_at + i64::from(days) * DAY_MICROS)
 }

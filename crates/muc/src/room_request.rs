@@ -10,7 +10,8 @@ use limits::Limit;
 use protocol::{
     Condition, Element, ErrorType, Jid, Kind, PresenceType, Stanza, StanzaError, sasl::scram::Hash, xep::muc::Role,
 };
-use storage::LogId;
+use router::Context;
+use storage::{LogId, ServerClock};
 
 use crate::{
     behaviours::{self, Strangers},
@@ -33,6 +34,8 @@ const OCCUPANT_ID_BYTES: usize = 20;
 #[derive(Debug, Clone)]
 pub(crate) struct Facts {
     pub(crate) settings: Arc<Settings>,
+    /// Converts message IDs to times.
+    pub(crate) clock: Arc<ServerClock>,
     /// Secret of the deployment, for occupant ids.
     pub(crate) key: Arc<[u8]>,
     /// Features of a room with an archive.
@@ -112,7 +115,7 @@ pub(crate) enum Answer {
 
 impl Facts {
     /// Facts for a request of the room itself.
-    pub(crate) fn of_room(shared: &Shared, node: u64) -> Self {
+    pub(crate) fn of_room(shared: &Shared, cx: &Context) -> Self {
         Self {
             settings: shared.settings.load_full(),
             key: Arc::clone(&shared.key),
@@ -121,7 +124,8 @@ impl Facts {
                 .get()
                 .map(|archive| archive.features())
                 .unwrap_or_default(),
-            node,
+            clock: Arc::clone(cx.storage().clock()),
+            node: cx.node(),
             origin: None,
             is_new_room: false,
             standing: Standing::Moderator,

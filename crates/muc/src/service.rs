@@ -227,11 +227,9 @@ impl Rooms {
     /// If the database does not answer.
     pub async fn clean_up(&self, cx: &Context) -> Result<(), StorageError> {
         let shared = &self.0.shared;
-        let now = cx.storage().log().next_id().time();
-        let days_ago = |days| storage::earlier(now, storage::days(days));
-        let reserved_since = days_ago(shared.settings.load().reserved_days);
+        let reserved_since = cx.storage().cutoff_days(shared.settings.load().reserved_days);
         cx.storage().rooms().delete_remains(reserved_since).await?;
-        let visits_since = days_ago(shared.settings.load().visit_days);
+        let visits_since = cx.storage().cutoff_days(shared.settings.load().visit_days);
         cx.storage().rooms().delete_visits(visits_since).await?;
         let domains: Vec<String> = self.0.domains.lock().keys().cloned().collect();
         for domain in domains {

@@ -192,7 +192,7 @@ impl Audit {
     /// If the database fails.
     #[crate::boxed]
     pub async fn forget_old(&self, keep: &KeepSettings) -> Result<(u64, u64), OpsError> {
-        let before = |days| self.storage.days_ago(days);
+        let before = |days| self.storage.cutoff_days(days);
         let (audit, mut entries) = (self.storage.audit(), 0);
         loop {
             let forgotten = audit.delete_batch_before(before(keep.audit_days)).await?;

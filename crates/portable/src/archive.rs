@@ -9,7 +9,9 @@ use protocol::{
     stream::tree,
     xep::{forward, mam, stanza_id},
 };
-use storage::{AccountId, ArchiveFilter, LogDirection, LogId, PageEnd, Storage, StorageError, StoredMessage};
+use storage::{
+    AccountId, ArchiveFilter, LogDirection, LogId, PageEnd, ServerClock, Storage, StorageError, StoredMessage,
+};
 
 use text::{Text, text};
 
@@ -50,15 +52,19 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
         let Some(last) = rows.last().map(|row| row.id) else {
             return Ok(None);
         };
-        let results: String = rows.iter().filter(|row| row.is_delivered).filter_map(result).collect();
+        let results: String = rows
+            .iter()
+            .filter(|row| row.is_delivered)
+            .filter_map(|row| result(row, log.clock()))
+            .collect();
         Ok::<_, StorageError>(Some((results, (storage, Some(last)))))
     })
 }
 
 /// A message as the result of a query.
-fn result(row: &StoredMessage) -> Option<String> {
+fn result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
-    let result = mam::result(None, &row.id.to_string(), row.id.timestamp(), &message);
+    let result = mam::result(None, &row.id.to_string(), clock.micros_of(row.id), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
 }
 
@@ -156,6 +162,9 @@ pub async fn store_archive(
     for message in messages {
         let last = rows.last().map(|row| row.id);
         rows.push(message.into_row(owner, last, now));
+    }
+    for row in &mut rows {
+        row.id = storage.clock().backdated_id(row.id);
     }
     storage.log().add_backdated(rows).await.map(drop)
 }

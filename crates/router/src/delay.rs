@@ -5,7 +5,7 @@
 //! another server or a room has added stay.
 
 use protocol::{Child, Jid, Kind, Stanza, ns, xep::delay::Delay};
-use storage::LogId;
+use storage::ServerClock;
 
 use crate::Delivery;
 
@@ -14,24 +14,25 @@ const LATE_MICROS: i64 = 5_000_000;
 
 impl Delivery {
     /// Adds the time at which the stanza was sent.
-    pub fn add_delay(&mut self) {
+    pub fn add_delay(&mut self, clock: &ServerClock) {
         // A stanza without a recipient comes from the client's own account.
         let account = self.stanza.to.as_ref().or(self.stanza.from.as_ref());
         if let Some(host) = account.map(Jid::to_domain) {
-            add_delay(&mut self.stanza, host, self.sent_id, None);
+            let sent_at = self.sent_at(clock);
+            add_delay(&mut self.stanza, host, sent_at, None);
         }
     }
 
     /// Adds the time at which the stanza was sent, if that is long ago. `now` is in microseconds since 1970.
-    pub fn add_delay_if_late(&mut self, now: i64) {
-        if now.saturating_sub(self.sent_id.timestamp()) >= LATE_MICROS {
-            self.add_delay();
+    pub fn add_delay_if_late(&mut self, now: i64, clock: &ServerClock) {
+        if now.saturating_sub(self.sent_at(clock)) >= LATE_MICROS {
+            self.add_delay(clock);
         }
     }
 }
 
-/// Adds the time of this ID to a stanza for an account of `host`, once. IQs have no delay.
-pub(crate) fn add_delay(stanza: &mut Stanza, host: Jid, sent_id: LogId, reason: Option<&str>) {
+/// Adds a time (microseconds since 1970) to a stanza for an account of `host`, once. IQs have no delay.
+pub(crate) fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: i64, reason: Option<&str>) {
     let is_ours = |child: &Child| {
         child.is("delay", ns::DELAY)
             && Delay::parse(&child.to_element()).is_some_and(|delay| delay.from.as_ref() == Some(&host))
@@ -39,7 +40,7 @@ pub(crate) fn add_delay(stanza: &mut Stanza, host: Jid, sent_id: LogId, reason: 
     if matches!(stanza.kind, Kind::Iq(_)) || stanza.children.iter().any(is_ours) {
         return;
     }
-    let delay = Delay::since(host, sent_id.timestamp());
+    let delay = Delay::since(host, sent_at);
     let delay = match reason {
         Some(reason) => delay.because(reason),
         None => delay,
@@ -51,11 +52,17 @@ pub(crate) fn add_delay(stanza: &mut Stanza, host: Jid, sent_id: LogId, reason: 
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use storage::{LogId, SystemClock};
+
     use super::*;
 
     /// 2026-02-03T04:05:06Z in microseconds.
     const SENT: i64 = 1_770_091_506_000_000;
     const OURS: &str = "<delay xmlns='urn:xmpp:delay' from='localhost' stamp='2026-02-03T04:05:06Z'/>";
+
+    fn clock() -> ServerClock {
+        ServerClock::new(std::sync::Arc::new(SystemClock))
+    }
 
     fn delivery(name: &str, inside: &str) -> Delivery {
         let xml = format!("<{name} to='juliet@localhost/x' from='romeo@localhost'>{inside}</{name}>");
@@ -79,7 +86,7 @@ mod tests {
         ] {
             let mut delivery = delivery(name, &before);
             for _ in 0..2 {
-                delivery.add_delay();
+                delivery.add_delay(&clock());
                 assert_eq!(inside(&delivery), after);
             }
         }
@@ -89,11 +96,11 @@ mod tests {
     fn only_late_stanzas_get_a_delay() {
         for (age, is_late) in [(-1, false), (0, false), (LATE_MICROS - 1, false), (LATE_MICROS, true)] {
             let mut delivery = delivery("message", "");
-            delivery.add_delay_if_late(SENT + age);
+            delivery.add_delay_if_late(SENT + age, &clock());
             assert_eq!(inside(&delivery) == OURS, is_late, "{age}");
         }
         let mut iq = Delivery::new(Stanza::iq(protocol::IqType::Result).to("juliet@localhost".parse().unwrap()));
-        iq.add_delay();
+        iq.add_delay(&clock());
         assert_eq!(inside(&iq), "");
     }
 }

@@ -37,7 +37,7 @@ impl Router {
             };
             monitoring::INBOX_ROWS_READ.add(rows.len() as u64);
             let read = rows.iter().filter_map(|row| {
-                let message = message_store::read_stored(&session.account, row)?;
+                let message = message_store::read_stored(&session.account, row, router.storage().clock())?;
                 Some((row.id, carbons::for_session(&session, message)))
             });
             let read: HashMap<_, _> = read.collect();

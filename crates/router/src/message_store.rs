@@ -7,7 +7,7 @@ use protocol::{
     xep::stanza_id::{self, StanzaId},
 };
 use smallvec::SmallVec;
-use storage::{LogDirection, LogId, NewEvent, StorageError, StoredMessage};
+use storage::{LogDirection, LogId, NewEvent, ServerClock, StorageError, StoredMessage};
 
 use crate::{
     Account, AckGuard, Delivery, FilterResult, Flow, Router, Session, delay::add_delay, message_rules::should_store,
@@ -127,7 +127,8 @@ impl Router {
     /// time at which the message was sent. So the message keeps its time, and its place among the others. Nothing is
     /// stored if the message must not be, or if the account's quota is full.
     pub async fn store_delivery(self: &Arc<Self>, session: &Session, delivery: &mut Delivery) {
-        let (account, id) = (&session.account, delivery.sent_id);
+        let account = &session.account;
+        let id = delivery.storable_id(self.storage().clock());
         if delivery.log_id.is_some() || account.is_anonymous || !should_store(&delivery.stanza) {
             return;
         }
@@ -172,14 +173,19 @@ pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
 /// Parses the message of a row, and adds its stanza ID and the time at which it was sent (XEP-0160 §2). Returns `None`
 /// and logs an error if the stanza is damaged.
 #[must_use]
-pub fn read_stored(account: &Account, row: &StoredMessage) -> Option<Stanza> {
+pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
         .inspect_err(|error| tracing::error!(target: "router", id = %row.id, ?error, "a stored message is damaged"))
         .ok()?;
     // An imported message may have the stanza ID of the account's old server.
     stanza_id::strip(&mut stanza, &account.jid);
     add_stanza_id(account, &mut stanza, row.id);
-    add_delay(&mut stanza, account.jid.to_domain(), row.id, Some("Offline Storage"));
+    add_delay(
+        &mut stanza,
+        account.jid.to_domain(),
+        clock.micros_of(row.id),
+        Some("Offline Storage"),
+    );
     Some(stanza)
 }
 

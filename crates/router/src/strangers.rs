@@ -28,7 +28,8 @@ impl Router {
     ) -> Result<bool, StanzaError> {
         if let Some(id) = flow.held_id {
             // The filters would have removed the time from a remote sender's message.
-            add_delay(&mut flow.stanza, to.to_domain(), id, Some("Held"));
+            let sent_at = self.storage().clock().micros_of(id);
+            add_delay(&mut flow.stanza, to.to_domain(), sent_at, Some("Held"));
             return Ok(true);
         }
         let policy = self.stranger_policy(account, to);

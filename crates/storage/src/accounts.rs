@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
-use crate::{AskNodes, Clock, HostId, Log, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub, rooms};
+use crate::{
+    AskNodes, HostId, Log, ServerClock, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub, rooms,
+};
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
 /// inherits no data.
@@ -86,14 +88,14 @@ impl Lock {
 #[derive(Clone)]
 pub struct Accounts {
     pub(crate) db: Db,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<ServerClock>,
     pub(crate) log: Log,
     pub(crate) logins: LoginCache,
     pub(crate) ask_nodes: Arc<OnceLock<AskNodes>>,
 }
 
 impl Accounts {
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, log: Log, logins: LoginCache) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>, log: Log, logins: LoginCache) -> Self {
         Self {
             db,
             clock,

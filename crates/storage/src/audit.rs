@@ -11,7 +11,7 @@ use events::{EventData, EventType, OperationData};
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, Sql, Transaction, args, audit_scope};
-use crate::{Clock, Events, LogClock, LogId, StorageError};
+use crate::{Cutoff, Events, LogClock, ServerClock, StorageError};
 
 /// An administrative action that is about to start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -74,7 +74,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_hours(24);
 #[derive(Clone)]
 pub struct AuditLog {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
     ids: Arc<LogClock>,
     events: Events,
 }
@@ -89,7 +89,7 @@ impl AuditLog {
     /// Maximum length of an action's name, in bytes.
     const MAX_OPERATION_BYTES: usize = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, ids: Arc<LogClock>, events: Events) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>, ids: Arc<LogClock>, events: Events) -> Self {
         Self { db, clock, ids, events }
     }
 
@@ -180,13 +180,13 @@ impl AuditLog {
     /// most [`AuditLog::DELETE_BATCH_SIZE`], so that other queries do not wait long. A smaller result means that none
     /// are left.
     #[crate::boxed]
-    pub async fn delete_batch_before(&self, time: Timestamp) -> Result<u64, StorageError> {
+    pub async fn delete_batch_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         // Ids grow with time, so the index of the ids finds the oldest entries.
         const DELETE: Sql = Sql::differing(
             "DELETE FROM audit_log WHERE id IN (SELECT id FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?)",
             "DELETE FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?",
         );
-        let before = LogId::first_at(crate::later(time, CLOCK_SKEW_MAX).as_microsecond());
+        let before = self.clock.end_id_at(crate::later(time.time(), CLOCK_SKEW_MAX));
         let limit = i64::try_from(Self::DELETE_BATCH_SIZE).unwrap_or(i64::MAX);
         self.db.execute(DELETE, args![before, time, limit]).await
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, Transaction, args};
-use crate::{AccountId, Clock, Role, StorageError};
+use crate::{AccountId, Role, ServerClock, StorageError};
 
 /// A login session, with the account's current rights.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct SessionLimits {
 #[derive(Clone)]
 pub struct ConsoleSessions {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
 }
 
 impl ConsoleSessions {
@@ -71,7 +71,7 @@ impl ConsoleSessions {
     /// Timeout for the second factor after a correct password.
     const SECOND_FACTOR_TIMEOUT: Duration = Duration::from_mins(5);
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
@@ -92,7 +92,8 @@ impl ConsoleSessions {
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let (used, created) = (now - limits.idle, now - limits.absolute);
+        let used = self.clock.cutoff(limits.idle);
+        let created = self.clock.cutoff(limits.absolute);
         tx.execute(EXPIRED, args![used, created]).await?;
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT - 1]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
@@ -117,7 +118,7 @@ impl ConsoleSessions {
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let expired = now - Self::SECOND_FACTOR_TIMEOUT;
+        let expired = self.clock.cutoff(Self::SECOND_FACTOR_TIMEOUT);
         tx.execute(
             "DELETE FROM console_pending_logins WHERE created_at < ?",
             args![expired],

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 
 use crate::db::{Reader, Transaction, args};
-use crate::{Account, Accounts, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
+use crate::{Account, Accounts, Cutoff, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
 
 impl Accounts {
     /// Lists the names of a host's accounts that were deleted after `since`, with that time. The list is sorted, and
@@ -46,7 +46,7 @@ impl Accounts {
 
     /// Forgets the names of accounts that were deleted before this time. Returns their number.
     #[crate::boxed]
-    pub async fn forget_deleted(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn forget_deleted(&self, before: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
         self.db.execute(FORGET, args![before]).await
     }

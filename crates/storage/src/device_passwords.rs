@@ -80,7 +80,7 @@ impl Devices {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM devices WHERE password_expires_at <= ?";
-        self.db.execute(EXPIRED, args![self.clock.now()]).await
+        self.db.execute(EXPIRED, args![self.clock.expiry_cutoff()]).await
     }
 }
 

@@ -8,7 +8,7 @@ use text::StaticText;
 
 use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
 use crate::login_cache::LoginCache;
-use crate::{AccountId, Clock, StorageError};
+use crate::{AccountId, Cutoff, ServerClock, StorageError};
 
 /// ID of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -74,7 +74,7 @@ pub struct DeviceUse {
 #[derive(Clone)]
 pub struct Devices {
     pub(crate) db: Db,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<ServerClock>,
     logins: LoginCache,
 }
 
@@ -82,7 +82,7 @@ impl Devices {
     /// Maximum number of devices per account. Above it, those that were not used for the longest time are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, logins: LoginCache) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>, logins: LoginCache) -> Self {
         Self { db, clock, logins }
     }
 
@@ -192,7 +192,7 @@ impl Devices {
 
     /// Deletes devices that were last used before this time, unless they have their own passwords. Returns their number.
     #[crate::boxed]
-    pub async fn delete_unused(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn delete_unused(&self, before: Cutoff) -> Result<u64, StorageError> {
         self.db
             .execute(
                 "DELETE FROM devices WHERE last_seen < ? AND password_hash IS NULL",

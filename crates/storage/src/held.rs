@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
-use crate::{AccountId, Clock, LogId, StorageError};
+use crate::{AccountId, LogId, ServerClock, StorageError};
 
 /// Days after which a held message is deleted.
 pub const HELD_DAYS: u32 = 30;
@@ -19,7 +19,7 @@ const LOCK_TIME: Duration = Duration::from_mins(5);
 #[derive(Clone)]
 pub struct HeldMessages {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
 }
 
 /// A held message.
@@ -67,7 +67,7 @@ macro_rules! usage {
 }
 
 impl HeldMessages {
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
@@ -131,7 +131,7 @@ impl HeldMessages {
             Ok(HeldSender {
                 peer: row.text(0)?,
                 messages: row.int(1)?.unsigned_abs(),
-                last_at: row.log_id(2)?.time(),
+                last_at: self.clock.time_of(row.log_id(2)?),
             })
         };
         self.db.rows(SENDERS, args![account]).await?.iter().map(read).collect()
@@ -157,7 +157,7 @@ impl HeldMessages {
         const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let ended = LogId::first_at((release.time() - LOCK_TIME).as_microsecond());
+        let ended = LogId::first_at((crate::time(release.timestamp()) - LOCK_TIME).as_microsecond());
         let values = args![release, account, peer.is_none(), peer.unwrap_or_default(), ended];
         self.db.execute(LOCK, values).await?;
         let rows = self.db.rows(READ, args![account, release]).await?;
@@ -210,7 +210,7 @@ impl HeldMessages {
     /// Deletes the messages that are older than [`HELD_DAYS`]. Returns their number.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
-        let first = LogId::first_at((self.clock.now() - crate::days(HELD_DAYS)).as_microsecond());
+        let first = self.clock.first_id_at(self.clock.cutoff(crate::days(HELD_DAYS)).time());
         self.db
             .execute("DELETE FROM held_messages WHERE id < ?", args![first])
             .await

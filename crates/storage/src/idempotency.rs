@@ -1,12 +1,13 @@
 //! Idempotency keys of the messages that programs send. A key is claimed before its message is sent, so two servers never
 //! send it at the same time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use crate::db::{Db, Sql, args};
-use crate::{LogDirection, LogId, StorageError};
+use crate::{Cutoff, LogDirection, ServerClock, StorageError};
 
 /// Time around an attempt in which its message gets its ID. It includes the differences of clocks.
 const ATTEMPT_WINDOW: Duration = Duration::from_secs(60);
@@ -15,6 +16,7 @@ const ATTEMPT_WINDOW: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct IdempotencyKeys {
     db: Db,
+    clock: Arc<ServerClock>,
 }
 
 /// The last attempt with a key.
@@ -33,8 +35,8 @@ pub struct SendAttempt {
 }
 
 impl IdempotencyKeys {
-    pub(crate) fn new(db: Db) -> Self {
-        Self { db }
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
+        Self { db, clock }
     }
 
     /// Claims a key for a first attempt. Returns the attempt that has the key now: this one, or an earlier one. `None`
@@ -98,8 +100,10 @@ impl IdempotencyKeys {
             find!("POSITION(? IN stanza)"),
             find!("INSTR(stanza, ?)"),
         );
-        let [from, to] = [crate::earlier, crate::later]
-            .map(|shift| LogId::first_at(shift(attempt.claimed_at, ATTEMPT_WINDOW).as_microsecond()));
+        let from = self
+            .clock
+            .first_id_at(crate::earlier(attempt.claimed_at, ATTEMPT_WINDOW));
+        let to = self.clock.end_id_at(crate::later(attempt.claimed_at, ATTEMPT_WINDOW));
         let values = args![from, to, direction.column(), attempt.message_id.as_bytes()];
         Ok(self.db.row(FIND, values).await?.is_some())
     }
@@ -124,7 +128,7 @@ impl IdempotencyKeys {
 
     /// Deletes the keys that were last used before this time. Returns their number.
     #[crate::boxed]
-    pub async fn forget_before(&self, time: Timestamp) -> Result<u64, StorageError> {
+    pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";
         self.db.execute(FORGET, args![time]).await
     }

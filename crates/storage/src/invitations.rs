@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
-use crate::{AccountId, Clock, GroupNumber, HostId, NewAccount, PersonNames, StorageError};
+use crate::{AccountId, GroupNumber, HostId, NewAccount, PersonNames, ServerClock, StorageError};
 
 /// Purpose of an invitation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,7 @@ const REGISTRATION_TIME: Duration = Duration::from_hours(1);
 #[derive(Clone)]
 pub struct Invitations {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
 }
 
 impl Invitations {
@@ -122,7 +122,7 @@ impl Invitations {
     /// Maximum number of uses of an invitation.
     pub const MAX_USES: u32 = 1_000;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
@@ -243,7 +243,7 @@ impl Invitations {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM invitations WHERE expires_at <= ? OR uses <= 0";
-        let before = self.clock.now() - REGISTRATION_TIME;
+        let before = self.clock.cutoff(REGISTRATION_TIME);
         self.db.execute(DELETE, args![before]).await
     }
 }

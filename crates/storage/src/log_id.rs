@@ -4,18 +4,18 @@
 //! An id has 51 bits of microseconds since 2025-01-01, then 12 bits for the node. If a node needs two ids in one
 //! microsecond, or has seen an id from another node with a faster clock, it uses the next microsecond. So the ids of a
 //! node always grow, and two nodes never make the same id. Imported messages of earlier years have negative ids.
+//!
+//! After a clock correction, the time in an ID runs ahead of real time. [`crate::ServerClock`] converts between the two.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use jiff::Timestamp;
-
 use crate::Clock;
 
 /// 2025-01-01T00:00:00Z in microseconds since 1970.
-const EPOCH_MICROS: i64 = 1_735_689_600_000_000;
+pub(crate) const EPOCH_MICROS: i64 = 1_735_689_600_000_000;
 const NODE_BITS: u32 = 12;
 const NODE_MASK: i64 = (1 << NODE_BITS) - 1;
 /// Length as text: 13 digits of 5 bits, in two's complement.
@@ -43,7 +43,7 @@ impl LogId {
         self.0
     }
 
-    /// The smallest id of a time (microseconds since 1970). Use it to start a page at that time.
+    /// The smallest ID with this [`LogId::timestamp`]. To search by time, use [`crate::ServerClock::first_id_at`].
     #[must_use]
     pub const fn first_at(unix_micros: i64) -> Self {
         let micros = if unix_micros < 0 { 0 } else { unix_micros } - EPOCH_MICROS;
@@ -54,16 +54,11 @@ impl LogId {
         Self(micros << NODE_BITS)
     }
 
-    /// Time of the id, in microseconds since 1970.
+    /// The uncorrected time in the ID, in microseconds since 1970. Compare it only with that of another ID; the real
+    /// time is [`crate::ServerClock::time_of`].
     #[must_use]
     pub const fn timestamp(self) -> i64 {
         (self.0 >> NODE_BITS) + EPOCH_MICROS
-    }
-
-    /// The same as a time.
-    #[must_use]
-    pub fn time(self) -> Timestamp {
-        crate::time(self.timestamp())
     }
 
     /// Number of the node that made the id.
@@ -111,6 +106,8 @@ pub struct LogClock {
     /// Microsecond of the last id made or seen, since [`EPOCH_MICROS`].
     last: AtomicI64,
     node: AtomicI64,
+    /// Microseconds by which IDs run ahead of the clock since the last correction.
+    offset: AtomicI64,
 }
 
 impl LogClock {
@@ -119,6 +116,7 @@ impl LogClock {
         Self {
             clock,
             last: AtomicI64::new(0),
+            offset: AtomicI64::new(0),
             node: AtomicI64::new(i64::from(node) & NODE_MASK),
         }
     }
@@ -130,7 +128,7 @@ impl LogClock {
 
     /// Makes an id that is greater than all ids made or seen before.
     pub fn next_id(&self) -> LogId {
-        let now = self.clock.now_micros() - EPOCH_MICROS;
+        let now = self.clock.now_micros() + self.offset.load(Ordering::Acquire) - EPOCH_MICROS;
         let mut last = self.last.load(Ordering::Relaxed);
         loop {
             let micros = now.max(last + 1);
@@ -147,6 +145,15 @@ impl LogClock {
     /// Notes an id from another node. All later ids of this clock are greater.
     pub fn observe(&self, seen: LogId) {
         self.last.fetch_max(seen.0 >> NODE_BITS, Ordering::AcqRel);
+    }
+
+    /// [`LogId::timestamp`] of the last ID made or seen.
+    pub(crate) fn last_tick(&self) -> i64 {
+        self.last.load(Ordering::Acquire) + EPOCH_MICROS
+    }
+
+    pub(crate) fn set_offset(&self, micros: i64) {
+        self.offset.store(micros, Ordering::Release);
     }
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::StorageError;
 use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
+use crate::{Cutoff, StorageError};
 
 /// A sample of a server's resource usage and traffic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -153,9 +153,9 @@ impl NodeHistory {
     /// Deletes the samples of all servers from before `before`, and the outages that began before it. Returns the
     /// number of samples.
     #[crate::boxed]
-    pub async fn prune(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn prune(&self, before: Cutoff) -> Result<u64, StorageError> {
         let prune = "DELETE FROM cluster_outages WHERE began_at < ?";
-        self.db.execute(prune, args![before.as_millisecond()]).await?;
+        self.db.execute(prune, args![before.time().as_millisecond()]).await?;
         let prune = "DELETE FROM node_history WHERE at < ?";
         self.db.execute(prune, args![before]).await
     }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, Row, Sql, Transaction, args};
-use crate::{Clock, StorageError};
+use crate::{Clock, Cutoff, StorageError};
 
 /// Scope of a property's value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -208,7 +208,7 @@ impl Properties {
 
     /// Deletes changes older than `time`. Returns their number.
     #[crate::boxed]
-    pub async fn forget_before(&self, time: Timestamp) -> Result<u64, StorageError> {
+    pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM property_changes WHERE changed_at < ?";
         self.db.execute(FORGET, args![time]).await
     }

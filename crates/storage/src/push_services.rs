@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Transaction, args, key};
-use crate::{AccountId, Clock, StorageError};
+use crate::{AccountId, ServerClock, StorageError};
 
 /// ID of a client's registration at a push service. Each registration gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ impl fmt::Debug for PushService {
 #[derive(Clone)]
 pub struct PushServices {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
 }
 
 impl PushServices {
@@ -86,7 +86,7 @@ impl PushServices {
     /// Time for which a service may be down before its registrations end.
     pub const FAILING_MAX: Duration = Duration::from_hours(7 * 24);
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
@@ -209,7 +209,7 @@ impl PushServices {
         self.db
             .execute(COUNT, args![now, i64::from(is_refusal), now, error, id.0])
             .await?;
-        let values = args![id.0, max, max, now - Self::FAILING_MAX];
+        let values = args![id.0, max, max, self.clock.cutoff(Self::FAILING_MAX)];
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 }

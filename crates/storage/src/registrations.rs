@@ -12,7 +12,7 @@ use jiff::Timestamp;
 
 use crate::db::{Reader, Row, Sql, Transaction, args};
 use crate::deleted_accounts::is_name_reserved;
-use crate::{AccountId, AccountOrigin, Accounts, Creation, HostId, Lock, NewAccount, OriginKind, StorageError};
+use crate::{AccountId, AccountOrigin, Accounts, Creation, Cutoff, HostId, Lock, NewAccount, OriginKind, StorageError};
 
 /// Time for which a registration counts against the quota: one hour.
 const QUOTA_TIME: Duration = Duration::from_hours(1);
@@ -226,7 +226,7 @@ impl Accounts {
 
     /// Lists the accounts that have waited for approval since before this time, and were never used.
     #[crate::boxed]
-    pub async fn waiting_since(&self, before: Timestamp) -> Result<Vec<Registration>, StorageError> {
+    pub async fn waiting_since(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
         const OLD: &str = waiting!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
         let rows = self.db.rows(OLD, args![before]).await?;
         rows.iter().map(Registration::read).collect()
@@ -235,12 +235,12 @@ impl Accounts {
     /// Deletes the registrations, with their IP addresses, from before this time, and those of deleted accounts. Those of
     /// locked accounts that wait for approval stay. Returns their number.
     #[crate::boxed]
-    pub async fn forget_registrations(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn forget_registrations(&self, before: Cutoff) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM registrations WHERE registered_at < ? AND (waiting = 0 OR NOT EXISTS \
                            (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id AND a.lock_reason = ?))";
         const DELETED: &str = "DELETE FROM registrations WHERE registered_at < ? AND NOT EXISTS \
                                (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id)";
-        let counted_since = self.clock.now() - QUOTA_TIME;
+        let counted_since = self.clock.cutoff(QUOTA_TIME);
         let old = self.db.execute(OLD, args![before, reason!()]).await?;
         Ok(old + self.db.execute(DELETED, args![counted_since]).await?)
     }

@@ -116,6 +116,6 @@ impl Accounts {
     #[crate::boxed]
     pub async fn delete_old_sign_on_codes(&self) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM sign_on_codes WHERE used_at < ?";
-        self.db.execute(OLD, args![self.clock.now() - CODE_MEMORY]).await
+        self.db.execute(OLD, args![self.clock.cutoff(CODE_MEMORY)]).await
     }
 }

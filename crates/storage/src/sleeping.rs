@@ -1,9 +1,10 @@
 //! Sessions of devices with push, which outlive their server, and the room messages that are kept for these devices.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::db::{Db, Sql, Transaction, args};
-use crate::{AccountId, LogId, StorageError};
+use crate::{AccountId, Cutoff, LogId, ServerClock, StorageError};
 
 /// A session with its record. The account and the resource identify it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,14 +47,15 @@ pub struct WakeProgress {
 #[derive(Clone)]
 pub struct Sleeping {
     db: Db,
+    clock: Arc<ServerClock>,
 }
 
 impl Sleeping {
     /// Maximum number of kept messages that are read at once.
     pub const KEPT_MAX: u16 = 2048;
 
-    pub(crate) fn new(db: Db) -> Self {
-        Self { db }
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
+        Self { db, clock }
     }
 
     /// Applies the changes of a server in one transaction, in their order. Those of deleted accounts are left out.
@@ -167,12 +169,14 @@ impl Sleeping {
         Ok((number(0)?, number(1)?))
     }
 
-    /// Deletes the kept messages and the progress of servers from before this time, in microseconds since 1970.
+    /// Deletes the kept messages and the progress of servers from before this time.
     #[crate::boxed]
-    pub async fn delete_older(&self, time: i64) -> Result<(), StorageError> {
+    pub async fn delete_older(&self, time: Cutoff) -> Result<(), StorageError> {
         const MESSAGES: &str = "DELETE FROM sleeping_messages WHERE id < ?";
         const PROGRESS: &str = "DELETE FROM sleeping_progress WHERE woken_until < ?";
-        self.db.execute(MESSAGES, args![LogId::first_at(time)]).await?;
+        self.db
+            .execute(MESSAGES, args![self.clock.first_id_at(time.time())])
+            .await?;
         self.db.execute(PROGRESS, args![time]).await.map(|_| ())
     }
 }

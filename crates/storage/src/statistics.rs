@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
-use crate::{HostId, StorageError};
+use crate::{Cutoff, HostId, StorageError};
 
 /// Use of a host on one day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,9 +102,9 @@ impl Statistics {
 
     /// Deletes the days of all hosts before `before`.
     #[crate::boxed]
-    pub async fn prune(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn prune(&self, before: Cutoff) -> Result<u64, StorageError> {
         let prune = "DELETE FROM host_statistics WHERE day < ?";
-        self.db.execute(prune, args![DAYS.number_at(before)]).await
+        self.db.execute(prune, args![DAYS.number_at(before.time())]).await
     }
 }
 

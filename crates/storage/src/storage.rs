@@ -6,11 +6,11 @@ use std::sync::Arc;
 use crate::db::{Db, args};
 use crate::migrate::Inspection;
 use crate::{
-    Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, Clock, Cluster,
-    ConsoleSessions, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups, HeldMessages,
-    Hosts, Invitations, Log, LogClock, NodeHistory, Options, PrivateXml, Properties, Pubsub, PushServices,
-    ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, Statistics, StorageError, StoredCertificates,
-    StrangerPolicies, Tokens, Vcards, Waiting, log, login_cache::LoginCache, migrate,
+    Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, ClockChecks, Cluster,
+    ConsoleSessions, Cutoff, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups,
+    HeldMessages, Hosts, Invitations, Log, LogClock, NodeHistory, Options, PrivateXml, Properties, Pubsub,
+    PushServices, ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, ServerClock, Statistics,
+    StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, Waiting, log, login_cache::LoginCache, migrate,
 };
 
 /// An open database. Clones share it.
@@ -22,7 +22,8 @@ pub struct Storage {
 struct Inner {
     db: Db,
     backups: Backups,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
+    clock_checks: ClockChecks,
     hosts: Hosts,
     groups: Groups,
     accounts: Accounts,
@@ -97,10 +98,10 @@ impl Storage {
         let db = Db::connect(options).await?;
         migrate::run(&db, options.clock.now_micros()).await?;
         db.enforce_epoch().await?;
-        let clock = Arc::clone(&options.clock);
-        let ids = Arc::new(LogClock::new(Arc::clone(&clock), options.node));
-        log::observe_last(&db, &ids, clock.now_micros()).await?;
-        let log = log::start(db.clone(), Arc::clone(&ids), options);
+        let clock = Arc::new(ServerClock::new(Arc::clone(&options.clock)));
+        let ids = Arc::new(LogClock::new(clock.clone(), options.node));
+        let clock_checks = ClockChecks::open(db.clone(), clock.clone(), Arc::clone(&ids)).await?;
+        let log = log::start(db.clone(), Arc::clone(&ids), clock.clone(), options);
         let reserved = db.for_cluster();
         let logins = match db.kind().is_shared() {
             true => LoginCache::for_outages(db.clone()),
@@ -108,44 +109,45 @@ impl Storage {
         };
         let inner = Inner {
             backups: Backups::new(db.clone(), options.clone()),
-            hosts: Hosts::new(db.clone(), Arc::clone(&clock), log.clone(), logins.clone()),
-            groups: Groups::new(db.clone(), Arc::clone(&clock)),
-            accounts: Accounts::new(db.clone(), Arc::clone(&clock), log.clone(), logins.clone()),
+            hosts: Hosts::new(db.clone(), clock.clone(), log.clone(), logins.clone()),
+            groups: Groups::new(db.clone(), clock.clone()),
+            accounts: Accounts::new(db.clone(), clock.clone(), log.clone(), logins.clone()),
             failed_logins: FailedLogins::new(db.clone()),
-            files: Files::new(db.clone(), Arc::clone(&clock), log.events.clone()),
-            invitations: Invitations::new(db.clone(), Arc::clone(&clock)),
-            administrators: Administrators::new(db.clone(), Arc::clone(&clock)),
-            console_sessions: ConsoleSessions::new(db.clone(), Arc::clone(&clock)),
-            dismissed_warnings: DismissedWarnings::new(db.clone(), Arc::clone(&clock)),
-            reported_warnings: ReportedWarnings::new(db.clone(), Arc::clone(&clock)),
-            self_tests: crate::SelfTests::new(db.clone(), Arc::clone(&clock)),
-            second_factors: SecondFactors::new(db.clone(), Arc::clone(&clock)),
-            api_tokens: ApiTokens::new(db.clone(), Arc::clone(&clock)),
-            acme: Acme::new(db.clone(), Arc::clone(&clock)),
-            stored_certificates: StoredCertificates::new(db.clone(), Arc::clone(&clock)),
-            audit: AuditLog::new(db.clone(), Arc::clone(&clock), ids, log.events.clone()),
-            idempotency_keys: crate::IdempotencyKeys::new(db.clone()),
+            files: Files::new(db.clone(), clock.clone(), log.events.clone()),
+            invitations: Invitations::new(db.clone(), clock.clone()),
+            administrators: Administrators::new(db.clone(), clock.clone()),
+            console_sessions: ConsoleSessions::new(db.clone(), clock.clone()),
+            dismissed_warnings: DismissedWarnings::new(db.clone(), clock.clone()),
+            reported_warnings: ReportedWarnings::new(db.clone(), clock.clone()),
+            self_tests: crate::SelfTests::new(db.clone(), clock.clone()),
+            second_factors: SecondFactors::new(db.clone(), clock.clone()),
+            api_tokens: ApiTokens::new(db.clone(), clock.clone()),
+            acme: Acme::new(db.clone(), clock.clone()),
+            stored_certificates: StoredCertificates::new(db.clone(), clock.clone()),
+            audit: AuditLog::new(db.clone(), clock.clone(), ids, log.events.clone()),
+            idempotency_keys: crate::IdempotencyKeys::new(db.clone(), clock.clone()),
             integrations: crate::Integrations::new(db.clone()),
-            tokens: Tokens::new(db.clone(), Arc::clone(&clock), logins.clone()),
-            devices: Devices::new(db.clone(), Arc::clone(&clock), logins.clone()),
+            tokens: Tokens::new(db.clone(), clock.clone(), logins.clone()),
+            devices: Devices::new(db.clone(), clock.clone(), logins.clone()),
             roster: Roster::new(db.clone()),
             archives: Archives::new(db.clone()),
             vcards: Vcards::new(db.clone()),
             private: PrivateXml::new(db.clone()),
             blocking: Blocking::new(db.clone()),
-            traces: crate::Traces::new(db.clone()),
+            traces: crate::Traces::new(db.clone(), clock.clone()),
             correspondents: crate::Correspondents::new(db.clone()),
-            sleeping: crate::Sleeping::new(db.clone()),
-            blocklist: Blocklist::new(db.clone(), Arc::clone(&clock)),
+            sleeping: crate::Sleeping::new(db.clone(), clock.clone()),
+            blocklist: Blocklist::new(db.clone(), clock.clone()),
             waiting: Waiting::new(db.clone(), log.clone()),
-            push_services: PushServices::new(db.clone(), Arc::clone(&clock)),
+            push_services: PushServices::new(db.clone(), clock.clone()),
             reports: Reports::new(db.clone(), log.events.clone()),
-            held: HeldMessages::new(db.clone(), Arc::clone(&clock)),
+            held: HeldMessages::new(db.clone(), clock.clone()),
             stranger_policies: StrangerPolicies::new(db.clone()),
-            properties: Properties::new(db.clone(), Arc::clone(&clock)),
-            rooms: Rooms::new(db.clone(), Arc::clone(&clock), log.clone()),
-            pubsub: Pubsub::new(db.clone(), Arc::clone(&clock)),
+            properties: Properties::new(db.clone(), clock.clone()),
+            rooms: Rooms::new(db.clone(), clock.clone(), log.clone()),
+            pubsub: Pubsub::new(db.clone(), clock.clone()),
             clock,
+            clock_checks,
             secrets: Secrets::new(db.clone()),
             node_history: NodeHistory::new(db.clone()),
             statistics: Statistics::new(db.clone()),
@@ -279,7 +281,25 @@ impl Storage {
         crate::time(self.now_micros())
     }
 
-    /// The time this number of days ago by the storage's clock.
+    /// The checked clock, which also converts between log IDs and times.
+    #[must_use]
+    pub fn clock(&self) -> &Arc<ServerClock> {
+        &self.inner.clock
+    }
+
+    /// The checks behind [`Storage::clock`].
+    #[must_use]
+    pub fn clock_checks(&self) -> &ClockChecks {
+        &self.inner.clock_checks
+    }
+
+    /// The cutoff for deleting data older than this number of days: see [`ServerClock::cutoff`].
+    #[must_use]
+    pub fn cutoff_days(&self, days: u32) -> Cutoff {
+        self.inner.clock.cutoff(crate::days(days))
+    }
+
+    /// The time this number of days ago. Deletions use [`Storage::cutoff_days`] instead.
     #[must_use]
     pub fn days_ago(&self, days: u32) -> Timestamp {
         crate::earlier(self.now(), crate::days(days))

@@ -109,6 +109,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "property_changes": Lasting,
     "secrets": Lasting,
     "counters": Lasting,
+    "clock_corrections": Lasting,
     "cluster": Volatile,
     "cluster_node": Volatile,
     "cluster_outages": Volatile,

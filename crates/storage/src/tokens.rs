@@ -13,7 +13,7 @@ use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
 use crate::login_cache::LoginCache;
-use crate::{AccountId, Clock, StorageError};
+use crate::{AccountId, ServerClock, StorageError};
 
 /// The id of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl fmt::Debug for NewToken {
 #[derive(Clone)]
 pub struct Tokens {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
     logins: LoginCache,
 }
 
@@ -79,7 +79,7 @@ impl Tokens {
     /// Maximum number of tokens per account. Above it, the oldest ones are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, logins: LoginCache) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>, logins: LoginCache) -> Self {
         Self { db, clock, logins }
     }
 
@@ -182,7 +182,10 @@ impl Tokens {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         self.db
-            .execute("DELETE FROM tokens WHERE expires_at <= ?", args![self.clock.now()])
+            .execute(
+                "DELETE FROM tokens WHERE expires_at <= ?",
+                args![self.clock.expiry_cutoff()],
+            )
             .await
     }
 }

@@ -1,9 +1,11 @@
 //! Traces of messages: blocks of steps that the router encodes, and notes about the gaps between them.
 
+use std::sync::Arc;
+
 use siphasher::sip::SipHasher13;
 
 use crate::db::{Db, Row, Sql, Transaction, args};
-use crate::{LogId, StorageError};
+use crate::{Cutoff, LogId, ServerClock, StorageError};
 
 /// Bytes that a block counts for besides its steps: its row, and the entries in the indexes.
 const ROW_BYTES: usize = 96;
@@ -64,6 +66,7 @@ pub enum TraceNoteKind {
 #[derive(Clone)]
 pub struct Traces {
     db: Db,
+    clock: Arc<ServerClock>,
 }
 
 /// The number that stands for a bare JID, or for the ID of a message, in traces. It is the same in all versions.
@@ -73,8 +76,8 @@ pub fn trace_hash(text: &str) -> i64 {
 }
 
 impl Traces {
-    pub(crate) fn new(db: Db) -> Self {
-        Self { db }
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
+        Self { db, clock }
     }
 
     /// Adds blocks and notes in one transaction. It may be repeated. A note that exists gets the new end.
@@ -140,7 +143,7 @@ impl Traces {
 
     /// Deletes the notes of a kind that end before this time.
     #[crate::boxed]
-    pub async fn delete_notes(&self, kind: TraceNoteKind, before: i64) -> Result<(), StorageError> {
+    pub async fn delete_notes(&self, kind: TraceNoteKind, before: Cutoff) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM trace_notes WHERE kind = ? AND last_at < ?";
         self.db.execute(DELETE, args![kind as i64, before]).await.map(|_| ())
     }
@@ -148,7 +151,7 @@ impl Traces {
     /// Deletes the blocks of a part from before this time. Then deletes the oldest ones until the rest has at most
     /// `bytes_max`, and notes that as [`TraceNoteKind::Evicted`].
     #[crate::boxed]
-    pub async fn trim(&self, part: i64, before: i64, bytes_max: i64) -> Result<(), StorageError> {
+    pub async fn trim(&self, part: i64, before: Cutoff, bytes_max: i64) -> Result<(), StorageError> {
         const USED: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS bigint) FROM trace_blocks WHERE part = ?",
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM trace_blocks WHERE part = ?",
@@ -161,7 +164,7 @@ impl Traces {
             let mut last = None;
             for row in self.db.rows(OLDEST, args![part, PAGE_BLOCKS]).await? {
                 let id = row.log_id(0)?;
-                if id.timestamp() >= before && used <= bytes_max {
+                if self.clock.time_of(id) >= before.time() && used <= bytes_max {
                     break;
                 }
                 (last, used) = (Some(id), used - row.int(1)?);
@@ -169,8 +172,8 @@ impl Traces {
             let Some(last) = last else { return Ok(()) };
             let mut tx = self.db.begin().await?;
             tx.execute(DELETE, args![part, last]).await?;
-            if last.timestamp() >= before {
-                let note = TraceNote::until(TraceNoteKind::Evicted, part, last.timestamp());
+            if self.clock.time_of(last) >= before.time() {
+                let note = TraceNote::until(TraceNoteKind::Evicted, part, self.clock.micros_of(last));
                 tx.add_trace_note(&note).await?;
             }
             tx.commit().await?;

@@ -84,7 +84,7 @@ impl Accounts {
     #[crate::boxed]
     pub async fn delete_expired_user_sessions(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM user_sessions WHERE expires_at <= ?";
-        self.db.execute(EXPIRED, args![self.clock.now()]).await
+        self.db.execute(EXPIRED, args![self.clock.expiry_cutoff()]).await
     }
 }
 

@@ -59,7 +59,7 @@ impl Accounts {
     #[crate::boxed]
     pub async fn forget_young_uses(&self) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM young_uses WHERE used_at < ?";
-        let before = self.clock.now() - KEPT_TIME;
+        let before = self.clock.cutoff(KEPT_TIME);
         self.db.execute(FORGET, args![before]).await
     }
 

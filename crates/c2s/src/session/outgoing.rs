@@ -4,7 +4,6 @@ use std::{collections::VecDeque, future::poll_fn, mem, task::Poll, time::Duratio
 
 use protocol::{Kind, StreamError};
 use router::{Delivery, Direction};
-use storage::{Clock, SystemClock};
 use stream::Outbox;
 
 use super::{ConnectedStream, Disconnect};
@@ -82,10 +81,11 @@ impl ConnectedStream {
 
     /// Writes the due stanzas. Each stays in the bound stream, which gives it back if this task fails.
     fn write_due(&mut self) {
-        let now = SystemClock.now_micros();
+        let clock = self.server.router.storage().clock();
+        let now = clock.now_micros();
         self.record_delivery_time(now);
         while let Some(delivery) = self.bound.due.front_mut() {
-            delivery.add_delay_if_late(now);
+            delivery.add_delay_if_late(now, clock);
             let session = &self.bound.session;
             session.stats.stanza_out();
             if session.capture.is_open() {
@@ -107,7 +107,7 @@ impl ConnectedStream {
             .due
             .iter()
             .filter(|due| matches!(due.stanza.kind, Kind::Message(_)));
-        let mut times = messages.map(|due| due.sent_id.timestamp());
+        let mut times = messages.map(|due| due.sent_at(self.server.router.storage().clock()));
         if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
             // The clock of another node may be ahead.
             let micros = u64::try_from(now - sent_at).unwrap_or(0);

@@ -27,7 +27,7 @@ pub(super) async fn bound(
     let ends = timeout(TIMEOUT, ends(settings, cx, session, request)).await;
     let ends = ends.unwrap_or_else(|_| Err(StorageError::timed_out("the archive was not read within 2 seconds")));
     match ends {
-        Ok(ends) => Some(Archive::metadata(ends)),
+        Ok(ends) => Some(Archive::metadata(cx, ends)),
         Err(error) => {
             tracing::warn!(target: "archive", %error, "could not tell a client the state of its archive");
             None

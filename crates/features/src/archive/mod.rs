@@ -114,7 +114,7 @@ impl Feature for Archives {
                 .ends(&request.cx)
                 .await
             {
-                Ok(ends) => Ok(Some(Archive::metadata(ends))),
+                Ok(ends) => Ok(Some(Archive::metadata(&request.cx, ends))),
                 Err(error) => Err(request.cx.unavailable("reading an archive", &error)),
             },
             ("query", true) => query(&settings, request, account).await,

@@ -14,7 +14,9 @@ use protocol::{
     },
 };
 use router::{Context, INBOX_BYTES_OWN};
-use storage::{ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, StorageError, StoredMessage, TextOf};
+use storage::{
+    ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, ServerClock, StorageError, StoredMessage, TextOf,
+};
 
 use super::{Archives, search::Search};
 
@@ -141,7 +143,7 @@ impl Archive<'_> {
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {
             let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
-            return Ok(self.page(&query, &[], count == Some(0), false, count));
+            return Ok(self.page(log.clock(), &query, &[], count == Some(0), false, count));
         }
         let (mut rows, is_complete) = match (query.ids.is_empty(), &query.text) {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
@@ -161,7 +163,7 @@ impl Archive<'_> {
             (true, false) => self.count(log, &query, &selection).await.map_err(unavailable)?,
             (false, _) => None,
         };
-        Ok(self.page(&query, &rows, is_complete, is_first, count))
+        Ok(self.page(log.clock(), &query, &rows, is_complete, is_first, count))
     }
 
     /// IDs of the first and the last message; `None` if the archive is empty.
@@ -174,8 +176,9 @@ impl Archive<'_> {
     }
 
     /// `<metadata/>`, from [`Self::ends`].
-    pub(super) fn metadata(ends: Option<storage::ArchiveEnds>) -> Element {
-        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), id.timestamp())));
+    pub(super) fn metadata(cx: &Context, ends: Option<storage::ArchiveEnds>) -> Element {
+        let clock = cx.storage().clock();
+        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.micros_of(id))));
         let ends = ends
             .as_ref()
             .map(|ends| ends.each_ref().map(|(id, at)| (id.as_str(), *at)));
@@ -184,11 +187,14 @@ impl Archive<'_> {
 
     /// Reads the conditions of a query.
     async fn select(&self, cx: &Context, query: &Query) -> Result<Selection, StanzaError> {
+        let clock = cx.storage().clock();
         let mut filter = ArchiveFilter {
             after: query
                 .start
-                .map(|start| LogId::from_raw(LogId::first_at(start).raw() - 1)),
-            before: query.end.map(|end| LogId::first_at(end.saturating_add(1))),
+                .map(|start| LogId::from_raw(clock.first_id_at(storage::time(start)).raw() - 1)),
+            before: query
+                .end
+                .map(|end| clock.end_id_at(storage::time(end.saturating_add(1)))),
             peer: query.with.as_ref().map(|with| with.bare_str().to_owned()),
             peer_resource: query.with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
@@ -321,6 +327,7 @@ impl Archive<'_> {
     /// Makes the answer from the messages of a page, oldest first. `is_first`: no matching message is before them.
     fn page(
         &self,
+        clock: &ServerClock,
         query: &Query,
         rows: &[StoredMessage],
         is_complete: bool,
@@ -330,7 +337,7 @@ impl Archive<'_> {
         let result = |row: &StoredMessage| {
             let message = (self.message_of)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
-            let (id, at) = (row.id.to_string(), row.id.timestamp());
+            let (id, at) = (row.id.to_string(), clock.micros_of(row.id));
             stanza
                 .children
                 .push(mam::result(query.id.as_deref(), &id, at, &message));

@@ -161,7 +161,7 @@ async fn answer(
         }
         ("query", false) => Ok(mam::query_form(settings.has_full_text)),
         ("metadata", false) => match archive.ends(cx).await {
-            Ok(ends) => Ok(Archive::metadata(ends)),
+            Ok(ends) => Ok(Archive::metadata(cx, ends)),
             Err(error) => Err(cx.unavailable("reading an archive", &error)),
         },
         _ => Err(Condition::FeatureNotImplemented.into()),

@@ -293,7 +293,7 @@ enum SendResult {
 fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult {
     let account = &session.account;
     // A damaged message stays locked, so that it is not tried again and again.
-    let Some(stanza) = read_stored(account, row) else {
+    let Some(stanza) = read_stored(account, row, cx.storage().clock()) else {
         return SendResult::Skipped;
     };
     if cx.blocklist().refuses(&stanza) {

@@ -38,6 +38,7 @@ impl Store {
             ..config.storage_options()
         };
         let storage = checks::opened(config, Storage::open(&options).await).await?;
+        storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);
         let key = config.key_file().of_server();

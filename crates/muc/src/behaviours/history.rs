@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::Stanza;
-use storage::LogId;
+use storage::{LogId, ServerClock};
 
 use crate::{
     logged::{Logged, is_subject_change},
@@ -14,12 +14,13 @@ use crate::{
 
 /// Sends the sender the last messages, within the limits of the room and of the request.
 pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
-    let (count, earliest) = range(request.room, limits, request.now);
+    let clock = &request.facts.clock;
+    let (count, earliest) = range(request.room, limits, clock.micros_of(request.now));
     let mut bytes_left = limits.bytes.unwrap_or(usize::MAX);
     let messages: Vec<Stanza> = newest_first(request.room)
         .take(count)
-        .take_while(|message| message.id.timestamp() >= earliest)
-        .map(|message| message.old(&request.room.address))
+        .take_while(|message| clock.micros_of(message.id) >= earliest)
+        .map(|message| message.old(&request.room.address, clock))
         .take_while(|message| {
             let rest = bytes_left.checked_sub(message.to_xml().len());
             bytes_left = rest.unwrap_or_default();
@@ -32,17 +33,17 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
 }
 
 /// Whether somebody who enters with these limits may get older messages than those in memory.
-pub(crate) fn needs_older(room: &RoomState, limits: HistoryLimits, now: LogId) -> bool {
-    let (count, earliest) = range(room, limits, now);
-    let has_earlier = newest_first(room).any(|message| message.id.timestamp() < earliest);
+pub(crate) fn needs_older(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
+    let (count, earliest) = range(room, limits, clock.micros_of(now));
+    let has_earlier = newest_first(room).any(|message| clock.micros_of(message.id) < earliest);
     limits.bytes != Some(0) && !has_earlier && newest_first(room).count() < count
 }
 
 /// Number of messages for somebody who enters, and the time of the earliest, in microseconds since 1970.
-fn range(room: &RoomState, limits: HistoryLimits, now: LogId) -> (usize, i64) {
+fn range(room: &RoomState, limits: HistoryLimits, now: i64) -> (usize, i64) {
     let room_max = usize::try_from(room.config.history_max).unwrap_or(usize::MAX);
     let count = limits.stanzas.map_or(room_max, |stanzas| stanzas.min(room_max));
-    let within_secs = limits.secs.map(|secs| now.timestamp() - i64::from(secs) * 1_000_000);
+    let within_secs = limits.secs.map(|secs| now - i64::from(secs) * 1_000_000);
     (count, within_secs.max(limits.since).unwrap_or(i64::MIN))
 }
 

@@ -36,7 +36,7 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     }
     let notes = [
         retracted(request).maybe_attr("id", request.stanza.id.as_deref()),
-        retraction::old_note(&message.stanza, request.now.timestamp()),
+        retraction::old_note(&message.stanza, request.facts.clock.micros_of(request.now)),
     ];
     replace(request, &message, &notes);
     let old = request
@@ -68,7 +68,10 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
     };
     let notes = [
         new(retracted(request)),
-        old(retraction::old_note(&message.stanza, request.now.timestamp())),
+        old(retraction::old_note(
+            &message.stanza,
+            request.facts.clock.micros_of(request.now),
+        )),
     ];
     replace(request, &message, &notes);
     let id = id.to_string();
@@ -106,7 +109,10 @@ fn apply_to(id: &str) -> Element {
 
 /// Note that a message was retracted now.
 fn retracted(request: &RoomRequest<'_>) -> Element {
-    Element::new("retracted", ns::RETRACT).attr("stamp", datetime::format_micros(request.now.timestamp()))
+    Element::new("retracted", ns::RETRACT).attr(
+        "stamp",
+        datetime::format_micros(request.facts.clock.micros_of(request.now)),
+    )
 }
 
 /// Element that names the moderator. An administrator of the server is in no room, so the room itself is named.

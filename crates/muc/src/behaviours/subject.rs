@@ -36,7 +36,7 @@ pub(super) fn send(request: &mut RoomRequest<'_>) {
     let message = match &request.room.subject {
         // Without its IDs: a client would drop it as a repetition, or take it for the end of the archive.
         Some(subject) => {
-            let mut message = subject.old(&request.room.address);
+            let mut message = subject.old(&request.room.address, &request.facts.clock);
             stanza_id::strip(&mut message, &request.room.address);
             Stanza { id: None, ..message }
         }

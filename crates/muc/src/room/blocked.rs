@@ -60,7 +60,7 @@ impl Room {
         &mut self,
         change: impl FnOnce(&mut RoomRequest<'_>) -> Result<(), StanzaError>,
     ) -> Result<(), StanzaError> {
-        let facts = Facts::of_room(&self.shared, self.cx.node());
+        let facts = Facts::of_room(&self.shared, &self.cx);
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.to_domain());
         let (mut after, now) = (self.state.clone(), self.cx.storage().log().next_id());
         let mut request = RoomRequest::of_room(&mut after, &stanza, now, &facts);

@@ -207,7 +207,7 @@ impl Room {
 
     /// Removes sessions that have ended without a word.
     pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
-        let facts = Facts::of_room(&self.shared, self.cx.node());
+        let facts = Facts::of_room(&self.shared, &self.cx);
         for session in sessions {
             self.start_grace_period();
             let sequence = self.cx.storage().log().next_id();

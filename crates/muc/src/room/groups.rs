@@ -53,7 +53,7 @@ impl Room {
     }
 
     async fn apply_groups(&mut self, members: &[RoomAffiliation]) -> Result<(), StanzaError> {
-        let facts = Facts::of_room(&self.shared, self.cx.node());
+        let facts = Facts::of_room(&self.shared, &self.cx);
         let sequence = self.cx.storage().log().next_id();
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.clone());
         let mut after = self.state.clone();

@@ -114,7 +114,7 @@ impl Room {
         }
         let sequence = self.cx.storage().log().next_id();
         if let Request::Presence(PresenceRequest::Join(join)) = &request
-            && needs_older(&self.state, join.history, sequence)
+            && needs_older(&self.state, join.history, sequence, self.cx.storage().clock())
         {
             self.restore_messages().await;
         }

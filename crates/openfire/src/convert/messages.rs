@@ -339,7 +339,7 @@ pub(super) fn log_id(at: i64, number: i64) -> i64 {
 
 /// The day of the message with this ID, counted from 1970.
 pub(crate) fn day_of(id: i64) -> i64 {
-    LogId::from_raw(id).time().as_microsecond() / DAY_MICROS
+    LogId::from_raw(id).timestamp() / DAY_MICROS
 }
 
 /// The time in microseconds since 1970.

@@ -55,7 +55,7 @@ impl Operation for ListReports {
         let next = cut_page(&mut sent, size).map(|last| last.report.id.raw().to_string());
         let reports = sent.into_iter().map(|sent| Report {
             id: sent.report.id.raw().to_string(),
-            at: sent.report.id.time(),
+            at: cx.storage.clock().time_of(sent.report.id),
             reporter: format!("{}@{}", sent.localpart, sent.domain),
             jid: sent.report.jid,
             reason: sent.report.reason,

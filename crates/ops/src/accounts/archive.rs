@@ -1,7 +1,9 @@
 //! Archive of an account (MAM): the messages that its user has received and sent. Rooms have the same search.
 
 use protocol::{Jid, xep::full_text::searchable_text};
-use storage::{ArchiveFilter, LogDirection, LogId, LogOwner, OwnArchiveLimits, PageEnd, Storage, StoredMessage};
+use storage::{
+    ArchiveFilter, LogDirection, LogId, LogOwner, OwnArchiveLimits, PageEnd, ServerClock, Storage, StoredMessage,
+};
 
 use super::account_change;
 use crate::{lookup::logged_address, operation::prelude::*};
@@ -53,8 +55,8 @@ impl Operation for ShowArchive {
         let id = cx.account(&self.jid).await?.account.id;
         let ends = cx.storage.log().archive_ends(id.into()).await?;
         Ok(Archive {
-            first_at: ends.map(|ends| ends.first.time()),
-            last_at: ends.map(|ends| ends.last.time()),
+            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
+            last_at: ends.map(|ends| cx.storage.clock().time_of(ends.last)),
             limits: ArchiveLimits::of(cx.storage.archives().account_limits(id).await?),
         })
     }
@@ -224,11 +226,15 @@ impl MessageSearch {
     /// If `with` is not an address, or the database fails.
     pub(crate) async fn find(&self, storage: &Storage, owner: LogOwner) -> Result<ArchivePage, OpsError> {
         let with = searched_address(&self.with)?;
-        let first_at = |time: Timestamp| LogId::first_at(time.as_microsecond());
+        let clock = storage.clock();
         let before = self.before.as_ref().map(|id| parse_id(id, "before")).transpose()?;
         let mut filter = ArchiveFilter {
-            after: self.since.map(|since| LogId::from_raw(first_at(since).raw() - 1)),
-            before: before.map(LogId::from_raw).or(self.until.map(first_at)),
+            after: self
+                .since
+                .map(|since| LogId::from_raw(clock.first_id_at(since).raw() - 1)),
+            before: before
+                .map(LogId::from_raw)
+                .or(self.until.map(|until| clock.end_id_at(until))),
             peer: with.as_ref().map(|with| with.bare_str().to_owned()),
             peer_resource: with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
@@ -242,7 +248,7 @@ impl MessageSearch {
             let is_last = page.len() < PAGE_ROWS as usize;
             searched += page.len();
             for row in page.iter().rev() {
-                let message = ArchivedMessage::of(row);
+                let message = ArchivedMessage::of(row, clock);
                 let body = message.body.as_deref().unwrap_or_default();
                 if wanted.is_empty() || body.to_lowercase().contains(&wanted) {
                     messages.push(message);
@@ -282,10 +288,10 @@ pub(crate) fn searched_address(with: &str) -> Result<Option<Jid>, OpsError> {
 }
 
 impl ArchivedMessage {
-    fn of(row: &StoredMessage) -> Self {
+    fn of(row: &StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),
-            at: row.id.time(),
+            at: clock.time_of(row.id),
             other: row.peer_address(),
             is_sent: row.direction == LogDirection::Sent,
             body: searchable_text(&row.stanza),

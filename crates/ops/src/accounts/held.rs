@@ -1,7 +1,7 @@
 //! An account's policy for strangers, and the messages that it holds.
 
 use protocol::{Child, Jid, Stanza, ns};
-use storage::{AccountId, StrangerPolicy};
+use storage::{AccountId, ServerClock, StrangerPolicy};
 
 use super::account_change;
 use crate::{
@@ -371,7 +371,10 @@ impl<'a> Held<'a> {
     pub async fn read(&self, sender: &str) -> Result<Vec<HeldMessage>, OpsError> {
         let peer = self.peer(Some(sender)).await?.unwrap_or_default();
         let messages = self.services.storage.held().read(self.id, &peer).await?;
-        Ok(messages.iter().map(HeldMessage::of).collect())
+        Ok(messages
+            .iter()
+            .map(|message| HeldMessage::of(message, self.services.storage.clock()))
+            .collect())
     }
 
     /// Delivers messages.
@@ -408,14 +411,14 @@ impl<'a> Held<'a> {
 }
 
 impl HeldMessage {
-    fn of(message: &storage::HeldMessage) -> Self {
+    fn of(message: &storage::HeldMessage, clock: &ServerClock) -> Self {
         let stanza = Stanza::parse(&message.stanza).ok();
         let find = |name: &str, ns: &str| stanza.as_ref()?.find(name, ns);
         let direct = find("x", ns::CONFERENCE).and_then(|x| x.attr("jid"));
         let mediated = find("x", ns::MUC_USER).filter(|x| x.to_element().find("invite", ns::MUC_USER).is_some());
         let mediated = mediated.and_then(|_| stanza.as_ref()?.from.as_ref());
         Self {
-            at: message.id.time(),
+            at: clock.time_of(message.id),
             body: find("body", ns::CLIENT).map(Child::text),
             room: direct.or(mediated.map(Jid::to_string)),
             xml: String::from_utf8_lossy(&message.stanza).into_owned(),

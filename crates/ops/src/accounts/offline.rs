@@ -1,7 +1,7 @@
 //! Offline messages of an account.
 
 use protocol::{Child, Stanza, ns};
-use storage::LogId;
+use storage::{LogId, ServerClock};
 
 use super::account_change;
 use crate::operation::prelude::*;
@@ -62,7 +62,7 @@ impl Operation for ListOfflineMessages {
             total: usage.rows,
             bytes: usage.bytes,
             next: cut_page(&mut stored, size).map(|message| message.id.raw().to_string()),
-            messages: stored.iter().map(WaitingMessage::of).collect(),
+            messages: stored.iter().map(|row| WaitingMessage::of(row, log.clock())).collect(),
         })
     }
 }
@@ -111,7 +111,7 @@ impl Operation for ReadOfflineMessage {
         let stanza = Stanza::parse(&stored.stanza).ok();
         let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
         Ok(ReadMessage {
-            message: WaitingMessage::of(&stored),
+            message: WaitingMessage::of(&stored, cx.storage.clock()),
             body: body.map(Child::text),
             xml: String::from_utf8_lossy(&stored.stanza).into_owned(),
         })
@@ -165,11 +165,11 @@ impl Operation for DeleteOfflineMessages {
 }
 
 impl WaitingMessage {
-    fn of(row: &storage::StoredMessage) -> Self {
+    fn of(row: &storage::StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),
             from: row.peer.clone(),
-            at: row.id.time(),
+            at: clock.time_of(row.id),
             bytes: row.stanza.len() as u64,
             expires_at: row.expires_at.map(time),
         }

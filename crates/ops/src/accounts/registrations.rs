@@ -353,12 +353,13 @@ impl Services {
     /// If the database fails.
     #[crate::boxed]
     pub async fn expire_registrations(&self, actor: &Actor) -> Result<(), OpsError> {
-        let (accounts, days_ago) = (self.storage.accounts(), |days| self.storage.days_ago(days));
+        let accounts = self.storage.accounts();
+        let cutoff = |days| self.storage.cutoff_days(days);
         let rules = self.authenticator.settings().registration.clone();
-        accounts.forget_registrations(days_ago(rules.address_days)).await?;
-        accounts.forget_deleted(days_ago(rules.reserved_days)).await?;
+        accounts.forget_registrations(cutoff(rules.address_days)).await?;
+        accounts.forget_deleted(cutoff(rules.reserved_days)).await?;
         accounts.forget_young_uses().await?;
-        for waiting in accounts.waiting_since(days_ago(APPROVAL_DAYS)).await? {
+        for waiting in accounts.waiting_since(cutoff(APPROVAL_DAYS)).await? {
             match self.call(actor, RejectAccount { jid: waiting.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // An administrator has decided in the meantime.

@@ -309,7 +309,9 @@ impl AccountSelection {
             (false, Some(days @ 1..=INACTIVE_DAYS_MAX)) => {
                 // Their last login may be long ago.
                 filter.except = cx.sessions.online_at(domain);
-                Some(LoginFilter::NotSince(storage::earlier(cx.now(), storage::days(days))))
+                // Administrators delete accounts from this list, so a clock jump must not put everyone on it.
+                let now = time(cx.storage.clock().content_micros());
+                Some(LoginFilter::NotSince(storage::earlier(now, storage::days(days))))
             }
             (true, Some(_)) => {
                 let why = text!("choose either accounts that have never logged in, or inactive ones");

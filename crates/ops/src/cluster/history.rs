@@ -171,7 +171,10 @@ impl Clustering {
             HOUR,
             self.storage.clone(),
             |storage| async move {
-                storage.node_history().prune(storage.now() - HISTORY_RETENTION).await?;
+                storage
+                    .node_history()
+                    .prune(storage.clock().cutoff(HISTORY_RETENTION))
+                    .await?;
                 Ok(Done::quietly())
             },
         )

@@ -69,9 +69,9 @@ fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<St
 /// Deletes the messages that are too old, unless a legal hold keeps them. Returns their number.
 async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
     let (log, hosts, mut deleted) = (cx.storage.log(), cx.storage.hosts(), 0);
-    let first_kept = cx.storage.days_ago(host.compliance.keep_days).as_microsecond();
+    let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
     let mut rest = ArchiveFilter {
-        before: Some(LogId::first_at(first_kept)),
+        before: Some(log.clock().first_id_at(cutoff.time())),
         ..ArchiveFilter::default()
     };
     loop {
@@ -87,7 +87,7 @@ async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
         };
         rest.after = Some(last.id);
         let is_free = |row: &&StoredMessage| {
-            let message = RecordedMessage::of(row);
+            let message = RecordedMessage::of(row, log.clock());
             !holds.iter().any(|hold| message.involves(&hold.address))
         };
         let old: Vec<LogId> = rows.iter().filter(is_free).map(|row| row.id).collect();

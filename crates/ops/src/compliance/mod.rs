@@ -92,7 +92,7 @@ impl Operation for ShowCompliance {
             keep_days: host.compliance.keep_days,
             notice: host.compliance.notice,
             is_copying: host.compliance.is_copying,
-            first_at: ends.map(|ends| ends.first.time()),
+            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
             holds: holds.collect(),
         })
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use protocol::{Child, Element, Jid, Stanza, element::Node, ns};
-use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, Storage, StoredMessage};
+use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, ServerClock, Storage, StoredMessage};
 
 use super::bare;
 use crate::{csv_line, operation::prelude::*};
@@ -180,7 +180,7 @@ struct Scan {
 
 impl Scan {
     async fn new(cx: Call<'_>, host: &str, filter: &ComplianceFilter) -> Result<Self, OpsError> {
-        let first_at = |time: Timestamp| LogId::first_at(time.as_microsecond());
+        let clock = cx.storage.clock();
         let parties = [("of", &filter.of), ("with", &filter.with)].into_iter();
         let parties = parties.filter(|(_, address)| !address.trim().is_empty());
         let parties: Result<_, _> = parties.map(|(field, address)| bare(field, address, host)).collect();
@@ -189,8 +189,10 @@ impl Scan {
             storage: cx.storage.clone(),
             owner: LogOwner::Host(cx.host(host).await?),
             range: ArchiveFilter {
-                after: filter.since.map(|since| LogId::from_raw(first_at(since).raw() - 1)),
-                before: filter.until.map(first_at),
+                after: filter
+                    .since
+                    .map(|since| LogId::from_raw(clock.first_id_at(since).raw() - 1)),
+                before: filter.until.map(|until| clock.end_id_at(until)),
                 ..ArchiveFilter::default()
             },
             text: filter.text.trim().to_lowercase(),
@@ -210,7 +212,7 @@ impl Scan {
             (PageEnd::Oldest, Some((_, last))) => self.range.after = Some(last.id),
         }
         let found = rows.into_iter().filter_map(|row| {
-            let message = RecordedMessage::of(&row);
+            let message = RecordedMessage::of(&row, self.storage.clock());
             self.matches(&row, &message).then_some((row, message))
         });
         Ok(Some(found.collect()))
@@ -231,7 +233,7 @@ impl Scan {
 }
 
 impl RecordedMessage {
-    pub(super) fn of(row: &StoredMessage) -> Self {
+    pub(super) fn of(row: &StoredMessage, clock: &ServerClock) -> Self {
         let message = Stanza::parse(&row.stanza).ok();
         let body = message.as_ref().and_then(|message| {
             let usual = text_of(message, |it| it.is("body", ns::CLIENT) || it.is("subject", ns::CLIENT));
@@ -240,7 +242,7 @@ impl RecordedMessage {
         });
         let to = message.and_then(|message| message.to);
         Self {
-            at: row.id.time(),
+            at: clock.time_of(row.id),
             from: row.peer_address(),
             // RFC 6120 §10.3.1: without a recipient, it is for the sender's own account.
             to: to.as_ref().map_or(row.peer.as_str(), Jid::as_str).to_owned(),

@@ -204,7 +204,12 @@ impl Writer<'_> {
                         .set_values(ValueOwner::Account(id), &[(key, None)])
                         .await?;
                 }
-                Category::OfflineMessages => storage.log().acknowledge(id, key.parse().map(LogId::from_raw)),
+                Category::OfflineMessages => {
+                    let row = key.parse().map(LogId::from_raw);
+                    storage
+                        .log()
+                        .acknowledge(id, row.map(|row| storage.clock().backdated_id(row)));
+                }
                 _ => {}
             }
         }
@@ -340,7 +345,8 @@ impl Writer<'_> {
                         .await
                 }
                 Part::Offline { id: row, from, stanza } => {
-                    offline.push(StoredMessage::received(id, LogId::from_raw(*row), from, stanza.clone()));
+                    let row = storage.clock().backdated_id(LogId::from_raw(*row));
+                    offline.push(StoredMessage::received(id, row, from, stanza.clone()));
                     Ok(())
                 }
                 _ => Ok(()),

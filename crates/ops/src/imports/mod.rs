@@ -204,6 +204,7 @@ impl<'a> Writer<'a> {
             let stanza = bytes::Bytes::from(message.stanza);
             for copy in message.copies {
                 let id = message.id + copy.owner.as_ref().map_or(2, |_| i64::from(copy.is_sent));
+                let id = self.cx.storage.clock().backdated_id(LogId::from_raw(id));
                 let owner = match copy.owner {
                     Some((RecordKind::Room, _)) => LogOwner::Room(copy.number),
                     Some(_) => AccountId::new(copy.number).into(),
@@ -216,7 +217,7 @@ impl<'a> Writer<'a> {
                     } else {
                         LogDirection::Received
                     },
-                    ..StoredMessage::archived(owner, LogId::from_raw(id), &copy.peer, stanza)
+                    ..StoredMessage::archived(owner, id, &copy.peer, stanza)
                 });
             }
         }

@@ -132,7 +132,7 @@ impl Operation for ReadHistory {
         let messages = rows.iter().filter_map(|row| {
             let message = Stanza::parse(&row.stanza).ok()?;
             Some(HistoryMessage {
-                at: row.id.time(),
+                at: cx.storage.clock().time_of(row.id),
                 body: message.find("body", ns::CLIENT)?.text(),
                 occupant: message.from?.to_string(),
                 sender: row.peer_address(),

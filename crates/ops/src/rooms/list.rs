@@ -277,7 +277,7 @@ async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
             is_persistent: room.room.is_persistent,
             has_owner: room.owners > 0,
             created_at: room.room.created_at,
-            last_message_at: room.last_message.map(storage::LogId::time),
+            last_message_at: room.last_message.map(|id| cx.storage.clock().time_of(id)),
             occupants: count.or(counted.is_complete.then_some(0)),
         }
     };

@@ -35,8 +35,8 @@ impl Operation for ShowRoomArchive {
         let found = find_room(cx, &self.room).await?;
         let ends = cx.storage.log().archive_ends(found.number().into()).await?;
         Ok(RoomArchive {
-            first_at: ends.map(|ends| ends.first.time()),
-            last_at: ends.map(|ends| ends.last.time()),
+            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
+            last_at: ends.map(|ends| cx.storage.clock().time_of(ends.last)),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Stanzas as an inbox takes them.
 
 use protocol::Stanza;
-use storage::{Clock, LogId, SystemClock};
+use storage::{Clock, LogId, ServerClock, SystemClock};
 
 /// Stanza for a session, with its row in the account's message log if it has one.
 #[derive(Debug)]
@@ -13,6 +13,8 @@ pub struct Delivery {
     /// ID that tells when the stanza was sent. A message without a row gets it if it must be stored later. So it keeps
     /// its place among the others.
     pub sent_id: LogId,
+    /// Whether `sent_id` is a plain reading of the system clock, rather than an ID from the log.
+    pub(crate) has_system_time: bool,
     /// Whether it is a stored message of a stranger for a busy inbox. It then waits in the log early, and the session does
     /// without it if its row is gone by then.
     pub is_of_stranger: bool,
@@ -24,7 +26,10 @@ impl Delivery {
     /// Delivery of a stanza that is sent now and will never be stored.
     #[must_use]
     pub fn new(stanza: Stanza) -> Self {
-        Self::storable(stanza, LogId::first_at(SystemClock.now_micros()))
+        Self {
+            has_system_time: true,
+            ..Self::storable(stanza, LogId::first_at(SystemClock.now_micros()))
+        }
     }
 
     /// Delivery of a message that has no row. `sent_id` is a new ID of the message log.
@@ -34,6 +39,7 @@ impl Delivery {
             stanza: Box::new(stanza),
             log_id: None,
             sent_id,
+            has_system_time: false,
             is_of_stranger: false,
             trace: None,
         }
@@ -45,6 +51,25 @@ impl Delivery {
         Self {
             log_id: Some(row),
             ..Self::storable(stanza, row)
+        }
+    }
+
+    /// The time at which the stanza was sent, in microseconds since 1970.
+    #[must_use]
+    pub fn sent_at(&self, clock: &ServerClock) -> i64 {
+        if self.has_system_time {
+            clock.adjust(self.sent_id.timestamp())
+        } else {
+            clock.micros_of(self.sent_id)
+        }
+    }
+
+    /// The ID that keeps the stanza's time and position if it is stored later.
+    pub(crate) fn storable_id(&self, clock: &ServerClock) -> LogId {
+        if self.has_system_time {
+            clock.end_id_at(storage::time(self.sent_at(clock)))
+        } else {
+            self.sent_id
         }
     }
 }

@@ -83,7 +83,9 @@ impl Router {
     async fn wake_for_rows(self: &Arc<Self>, account: &Account, session: &Jid, rows: &[LogId]) {
         match self.storage().log().get_page(account.id.into(), rows).await {
             Ok((rows, _)) => {
-                let messages = rows.iter().filter_map(|row| read_stored(account, row));
+                let messages = rows
+                    .iter()
+                    .filter_map(|row| read_stored(account, row, self.storage().clock()));
                 messages.for_each(|message| self.wake_ended(session, &message));
             }
             Err(error) => tracing::warn!(target: "push", %error, "could not read the messages of a lost session"),

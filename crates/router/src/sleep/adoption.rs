@@ -27,8 +27,8 @@ const SILENCE_MAX_MILLIS: i64 = 30_000;
 /// Time before the failure of its node up to which a client with a connection is taken to have got everything, in
 /// microseconds. It is longer than the cluster needs to notice a failure.
 const CONNECTED_GAP_MICROS: i64 = 30_000_000;
-/// Time after which kept messages are deleted, in microseconds: 30 days.
-const KEEP_MICROS: i64 = 30 * 24 * 60 * 60 * 1_000_000;
+/// Days after which kept messages are deleted.
+const KEEP_DAYS: u32 = 30;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// Sessions that are adopted at the same time. Each needs the database.
 const CONCURRENT_ADOPTIONS: usize = 16;
@@ -64,7 +64,7 @@ impl Router {
             if result.is_ok() && Instant::now() >= clean_up_at {
                 clean_up_at += CLEAN_UP_INTERVAL;
                 let sleeping = self.storage().sleeping();
-                result = sleeping.delete_older(SystemClock.now_micros() - KEEP_MICROS).await;
+                result = sleeping.delete_older(self.storage().cutoff_days(KEEP_DAYS)).await;
             }
             if let Err(error) = &result {
                 tracing::warn!(target: "router", %error, "could not read sleeping sessions; retrying in 2 s");

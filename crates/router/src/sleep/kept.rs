@@ -88,9 +88,10 @@ impl Keeper {
         if has_id && has_archive == Some(true) {
             return None;
         }
-        let mut message = Delivery::storable((*delivery.stanza).clone(), delivery.sent_id);
+        let clock = self.router.storage().clock();
+        let mut message = Delivery::storable((*delivery.stanza).clone(), delivery.storable_id(clock));
         if !message.stanza.has("delay", ns::DELAY) {
-            message.add_delay();
+            message.add_delay(clock);
         }
         let id = self.router.storage().log().next_id();
         if !has_id || has_archive.is_some() || self.undecided.len() >= UNDECIDED_MAX {

@@ -94,7 +94,9 @@ impl Sleeper {
         state.shown = Shown::after_kept();
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
         drop(state);
-        let passed = Duration::from_micros(u64::try_from(SystemClock.now_micros() - since).unwrap_or(0));
+        // A clock that is ahead must not end the session.
+        let now = SystemClock.now_micros().min(router.storage().clock().content_micros());
+        let passed = Duration::from_micros(u64::try_from(now - since).unwrap_or(0));
         session.inbox.set_asleep(true);
         monitoring::SESSIONS_SLEEPING.increment();
         Self {

@@ -362,7 +362,7 @@ impl Context {
 
     /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
     pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
-        if row.timestamp() >= self.router.trace_horizon() {
+        if self.router.storage().clock().micros_of(row) >= self.router.trace_horizon() {
             self.router.trace_session(session, message, Step::Fetched);
         }
     }

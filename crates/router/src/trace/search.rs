@@ -153,7 +153,9 @@ impl Router {
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
         let (erased, mut found, mut is_cut) = (self.erased().await?, StepsByName::new(), false);
         for bucket in buckets {
-            let (mut after, mut count) = (LogId::from_raw(LogId::first_at(since).raw() - 1), 0);
+            let first = self.storage().clock().first_id_at(storage::time(since));
+            let mut after = LogId::from_raw(first.raw() - 1);
+            let mut count = 0;
             while count < READ_STEPS_MAX {
                 let blocks = self.storage().traces().blocks(bucket, after).await?;
                 let Some(last) = blocks.last() else { break };

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use storage::{LogId, StorageError, TraceBlock, TraceNote, TraceNoteKind};
+use storage::{Cutoff, LogId, StorageError, TraceBlock, TraceNote, TraceNoteKind};
 use tokio::time::timeout;
 
 use super::{
@@ -68,7 +68,10 @@ impl Router {
         use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
         let (traces, settings) = (self.storage().traces(), self.trace_buffers.settings());
         let now = self.storage().now_micros();
-        let before = self.trace_horizon();
+        let before = match settings.keep_days {
+            0 => Cutoff::EVERYTHING,
+            days => self.storage().cutoff_days(days),
+        };
         for part in Part::ALL {
             traces.trim(part as i64, before, part.bytes_max(settings)).await?;
         }
@@ -78,8 +81,12 @@ impl Router {
         // This reads all blocks, so it is done once an hour at most.
         let erased = self.erased().await?;
         if erased.0.values().any(|at| *at < now - HOUR_MICROS) {
+            let settled = self
+                .storage()
+                .clock()
+                .cutoff(Duration::from_micros(SETTLED_MICROS.unsigned_abs()));
             self.remove_steps(&erased).await?;
-            traces.delete_notes(TraceNoteKind::Erased, now - SETTLED_MICROS).await?;
+            traces.delete_notes(TraceNoteKind::Erased, settled).await?;
         }
         Ok(())
     }

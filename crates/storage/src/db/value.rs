@@ -105,6 +105,12 @@ impl From<crate::AccountId> for Value<'_> {
     }
 }
 
+impl From<crate::Cutoff> for Value<'_> {
+    fn from(cutoff: crate::Cutoff) -> Self {
+        cutoff.time().into()
+    }
+}
+
 impl From<crate::LogId> for Value<'_> {
     fn from(id: crate::LogId) -> Self {
         Self::Int(Some(id.raw()))

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use events::{Content, EventData, EventType, Filter, Subject};
 use serde::{Deserialize, Serialize};
 
-use crate::LogId;
+use crate::{LogId, ServerClock};
 
 /// An event in a block.
 // Stored: never change the fields.
@@ -59,7 +59,7 @@ impl<'a> EventRecord<'a> {
 
     /// The event as a subscriber gets it: an [`events::Event`] in JSON, on one line. `None` if the filter leaves it out.
     #[must_use]
-    pub fn to_json(&self, position: i64, filter: &Filter) -> Option<String> {
+    pub fn to_json(&self, position: i64, filter: &Filter, clock: &ServerClock) -> Option<String> {
         let subject = Subject {
             kind: EventType::named(self.kind)?,
             hosts: self.hosts,
@@ -70,7 +70,7 @@ impl<'a> EventRecord<'a> {
         }
         let (id, members) = (self.id(), self.data.strip_prefix('{')?.strip_suffix('}')?);
         let mut json = String::with_capacity(members.len() + self.content.len() + 120);
-        let time = id.time();
+        let time = clock.time_of(id);
         let _ = write!(
             json,
             r#"{{"id":"{id}","timestamp":"{time}","cursor":"{position}",{members}"#

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::{EventRecord, Events, blocks, length};
 use crate::db::{Row, Sql, args, many};
-use crate::{LogId, StorageError};
+use crate::{Cutoff, LogId, StorageError};
 
 /// Blocks, and bytes of them, that are numbered in one transaction.
 const NUMBERED_MAX: (i64, i64) = (1_000, 8 << 20);
@@ -158,7 +158,7 @@ impl Events {
     /// Deletes the events before a time, and the oldest ones while all have more than `max_bytes`. Returns the number of
     /// deleted blocks.
     #[crate::boxed]
-    pub async fn expire(&self, before: Timestamp, max_bytes: u64) -> Result<u64, StorageError> {
+    pub async fn expire(&self, before: Cutoff, max_bytes: u64) -> Result<u64, StorageError> {
         const OLDEST: &str = "SELECT last_position, \
                               (SELECT value FROM counters WHERE name = 'event_bytes') - bytes_before \
                               FROM event_blocks ORDER BY last_position LIMIT ?";
@@ -167,7 +167,7 @@ impl Events {
         loop {
             let mut last = None;
             for row in self.db.rows(OLDEST, args![DELETED_MAX]).await? {
-                if row.time(0)? < before || row.int(1)?.unsigned_abs() > max_bytes {
+                if row.time(0)? < before.time() || row.int(1)?.unsigned_abs() > max_bytes {
                     last = Some(row.int(0)?);
                 }
             }

@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, key};
-use crate::{AccountId, Clock, Events, HostId, StorageError};
+use crate::{AccountId, Events, HostId, ServerClock, StorageError};
 
 pub use pieces::PIECE_BYTES;
 pub use quota::{FileQuota, FileRoom, FileUsage};
@@ -103,7 +103,7 @@ pub struct FileFilter {
 #[derive(Clone)]
 pub struct Files {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
     events: Events,
 }
 
@@ -115,7 +115,7 @@ impl Files {
     /// Maximum number of files that [`Files::expired`] returns.
     pub const EXPIRED_BATCH_SIZE: u32 = 200;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, events: Events) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>, events: Events) -> Self {
         Self { db, clock, events }
     }
 
@@ -223,7 +223,7 @@ impl Files {
     #[crate::boxed]
     pub async fn get(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         const GET: &str = select!("WHERE f.id = ? AND f.is_complete = 1 AND f.expires_at > ?");
-        let row = self.db.row(GET, args![id, self.clock.now()]).await?;
+        let row = self.db.row(GET, args![id, self.clock.content_micros()]).await?;
         row.as_ref().map(StoredFile::read).transpose()
     }
 
@@ -258,7 +258,7 @@ impl Files {
             Some((bytes, id)) => (i64::try_from(*bytes).unwrap_or(i64::MAX), id.as_str()),
             None => (i64::MAX, ""),
         };
-        let (host, now, limit) = (host.get(), self.clock.now(), i64::from(limit));
+        let (host, now, limit) = (host.get(), self.clock.content_micros(), i64::from(limit));
         let rows = match filter.account {
             Some(account) => {
                 let values = args![host, now, bytes, bytes, id, account, limit];
@@ -284,7 +284,10 @@ impl Files {
         const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR (account_id IS NULL AND id NOT \
                                LIKE 'self-test-%')) AND id > ? ORDER BY id LIMIT ?";
         let limit = i64::from(Self::EXPIRED_BATCH_SIZE);
-        let rows = self.db.rows(EXPIRED, args![self.clock.now(), after, limit]).await?;
+        let rows = self
+            .db
+            .rows(EXPIRED, args![self.clock.expiry_cutoff(), after, limit])
+            .await?;
         rows.iter()
             .map(|row| Ok((row.text(0)?, FilePlace::read(&row.text(1)?)?)))
             .collect()

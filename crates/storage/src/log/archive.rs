@@ -171,7 +171,7 @@ impl Log {
         end: PageEnd,
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
-        let (mut values, has_peer) = filter.values(owner, self.clock.now_micros());
+        let (mut values, has_peer) = filter.values(owner, self.clock.content_micros());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());
         let statements = if has_peer { WITH_PEER } else { ALL };
@@ -197,7 +197,7 @@ impl Log {
     }
 
     pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
-        let ((kind, number), now) = (owner.columns(), self.clock.now_micros());
+        let ((kind, number), now) = (owner.columns(), self.clock.content_micros());
         [kind, number, now, kind, number, now, kind, number].map(Value::from)
     }
 
@@ -230,7 +230,7 @@ impl Log {
             " LIMIT ?) AS matching"
         );
         self.flush_messages().await?;
-        let (mut values, has_peer) = filter.values(owner, self.clock.now_micros());
+        let (mut values, has_peer) = filter.values(owner, self.clock.content_micros());
         values.push(i64::from(max).into());
         let row = self
             .db

@@ -23,10 +23,11 @@ impl Log {
         const STEP_END: &str = "SELECT MAX(expires_at) FROM (SELECT expires_at FROM message_log WHERE expires_at <= ? \
                                 ORDER BY expires_at LIMIT ?) AS step";
         const EXPIRED: &str = "DELETE FROM message_log WHERE expires_at <= ?";
-        let (now, mut deleted) = (self.clock.now_micros(), 0);
+        let cutoff = self.clock.expiry_cutoff();
+        let mut deleted = 0;
         loop {
             let started = Instant::now();
-            let row = self.db.row(STEP_END, args![now, STEP_ROWS]).await?;
+            let row = self.db.row(STEP_END, args![cutoff, STEP_ROWS]).await?;
             let Some(end) = row.map(|row| row.maybe_int(0)).transpose()?.flatten() else {
                 return Ok(deleted);
             };

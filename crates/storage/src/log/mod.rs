@@ -48,7 +48,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::db::Db;
-use crate::{AccountId, Clock, Events, LogClock, LogId, NewEvent, Options, StorageError};
+use crate::{AccountId, Events, LogClock, LogId, NewEvent, Options, ServerClock, StorageError};
 use batch::Seen;
 use queue::Queue;
 
@@ -58,7 +58,6 @@ pub use names::Conversation;
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE, QUEUE_BYTES};
-pub(crate) use read::observe_last;
 pub use row::{LogDirection, LogOwner, StoredMessage};
 pub use words::{SearchedWords, TextOf};
 
@@ -77,7 +76,7 @@ pub struct Log {
     db: Db,
     ids: Arc<LogClock>,
     pub(crate) events: Events,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
     /// Number of times that the limits of archives were applied.
     limit_runs: Arc<AtomicU32>,
     /// For each age limit in days, the ID up to which `sweep` has applied it.
@@ -97,14 +96,14 @@ impl Drop for Handle {
 }
 
 /// Starts the writer task.
-pub(crate) fn start(db: Db, ids: Arc<LogClock>, options: &Options) -> Log {
+pub(crate) fn start(db: Db, ids: Arc<LogClock>, clock: Arc<ServerClock>, options: &Options) -> Log {
     let queue = Arc::new(Queue::new(options.log_queue_rows, options.log_queue_bytes));
     tokio::spawn(writer::run(db.for_log(), Arc::clone(&queue)));
     Log {
         events: Events::new(db.clone(), Arc::clone(&ids)),
         db,
         ids,
-        clock: Arc::clone(&options.clock),
+        clock,
         limit_runs: Arc::default(),
         swept: Arc::default(),
         handle: Arc::new(Handle { queue }),
@@ -116,6 +115,12 @@ impl Log {
     #[must_use]
     pub fn next_id(&self) -> LogId {
         self.ids.next_id()
+    }
+
+    /// The clock that converts between IDs and times.
+    #[must_use]
+    pub fn clock(&self) -> &ServerClock {
+        &self.clock
     }
 
     /// Sets the node number in new IDs. Only its low 12 bits are used.

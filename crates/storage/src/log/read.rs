@@ -6,12 +6,8 @@ use std::ops::RangeInclusive;
 use super::page::{PageSize, SMALL_STANZA_BYTES, page_columns};
 use super::row::columns;
 use super::{LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage, PageEnd, StoredMessage};
-use crate::db::{Db, Row, Sql, Value, args, many};
-use crate::{AccountId, LogClock, LogId, StorageError};
-
-/// Distance from which an ID in the future counts as the mistake of a clock, in microseconds. New IDs do not follow it,
-/// because then all messages would have its time.
-const WRONG_CLOCK_MICROS: i64 = 86_400_000_000;
+use crate::db::{Row, Sql, Value, args, many};
+use crate::{AccountId, LogId, StorageError};
 
 impl Log {
     /// Undelivered messages of an owner (offline messages), in order: at most `limit` rows after the row `after`.
@@ -56,7 +52,7 @@ impl Log {
             kind,
             number,
             after,
-            self.clock.now_micros(),
+            self.clock.content_micros(),
             i64::from(size.rows)
         ];
         let rows = self.db.rows(PAGE, values).await?;
@@ -192,18 +188,6 @@ impl Log {
         }
         Ok((rows, Vec::new()))
     }
-}
-
-/// Notes the last ID of the log at a start. The clock may have been set back since. Then new messages would sort before
-/// old ones, and clients that ask an archive for everything after the last message would miss them.
-pub(crate) async fn observe_last(db: &Db, ids: &LogClock, now: i64) -> Result<(), StorageError> {
-    const LAST: &str = "SELECT MAX(id) FROM message_log WHERE id < ?";
-    let credible = LogId::first_at(now.saturating_add(WRONG_CLOCK_MICROS));
-    let row = db.row(LAST, args![credible]).await?;
-    if let Some(last) = row.map(|row| row.maybe_int(0)).transpose()?.flatten() {
-        ids.observe(LogId::from_raw(last));
-    }
-    Ok(())
 }
 
 /// Reads a number of messages from this column, and their size from the next one.

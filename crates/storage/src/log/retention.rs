@@ -122,7 +122,7 @@ impl Log {
                 deleted += self.delete_archived(owner, Some(first_kept)).await?;
             }
         }
-        let is_new = newest.timestamp() > now - DAY_MICROS;
+        let is_new = self.clock.micros_of(newest) > now - DAY_MICROS;
         if archive.limits.max_messages > 0 && (must_count || is_new) {
             deleted += self.delete_surplus(owner, archive.limits.max_messages).await?;
         }

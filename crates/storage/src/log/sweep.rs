@@ -94,8 +94,7 @@ impl Log {
 
     /// The first ID that is not older than this number of days.
     pub(super) fn first_within(&self, days: u32) -> LogId {
-        let age = i64::from(days).saturating_mul(DAY_MICROS);
-        LogId::first_at(self.clock.now_micros().saturating_sub(age))
+        self.clock.first_id_at(self.clock.cutoff(crate::days(days)).time())
     }
 
     /// Leaves the database to others after a step of a deletion. The busier it is, the longer a step takes, and the longer

@@ -68,7 +68,7 @@ impl Log {
     pub async fn index_words(&self, text_of: TextOf, max_rows: u64) -> Result<bool, StorageError> {
         self.flush_messages().await?;
         // The next call looks at later messages again, because other nodes may still write some before them.
-        let complete_up_to = LogId::first_at(self.clock.now_micros());
+        let complete_up_to = self.clock.end_id_at(self.clock.now());
         let (mut rows, mut after) = (0, None);
         loop {
             let (count, last) = self.index_batch(text_of, after, complete_up_to).await?;

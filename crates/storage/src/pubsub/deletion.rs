@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Pubsub;
 use crate::db::{Sql, Transaction, args};
-use crate::{AccountId, HostId, StorageError};
+use crate::{AccountId, Cutoff, HostId, StorageError};
 
 /// Nodes that are read at a time.
 const STEP: i64 = 100;
@@ -16,20 +16,21 @@ impl Pubsub {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const NODES: &str = "SELECT DISTINCT node_id FROM pubsub_items WHERE expires_at <= ? LIMIT ?";
-        let (now, mut deleted) = (self.clock.now_micros(), 0);
+        let cutoff = self.clock.expiry_cutoff();
+        let mut deleted = 0;
         loop {
-            let nodes = self.db.rows(NODES, args![now, STEP]).await?;
+            let nodes = self.db.rows(NODES, args![cutoff, STEP]).await?;
             if nodes.is_empty() {
                 return Ok(deleted);
             }
             for node in &nodes {
-                deleted += self.delete_expired_items(node.int(0)?, now).await?;
+                deleted += self.delete_expired_items(node.int(0)?, cutoff).await?;
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    async fn delete_expired_items(&self, node: i64, now: i64) -> Result<u64, StorageError> {
+    async fn delete_expired_items(&self, node: i64, cutoff: Cutoff) -> Result<u64, StorageError> {
         const LOCK: Sql = Sql::locking("SELECT id FROM pubsub_nodes WHERE id = ?");
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND expires_at <= ?";
         const COUNT: &str = "UPDATE pubsub_nodes SET \
@@ -38,7 +39,7 @@ impl Pubsub {
                              WHERE node_id = pubsub_nodes.id) WHERE id = ?";
         let mut tx = self.db.begin().await?;
         tx.row(LOCK, args![node]).await?;
-        let deleted = tx.execute(DELETE, args![node, now]).await?;
+        let deleted = tx.execute(DELETE, args![node, cutoff]).await?;
         tx.execute(COUNT, args![node]).await?;
         tx.commit().await?;
         Ok(deleted)

@@ -22,7 +22,7 @@ mod origins;
 
 use std::sync::Arc;
 
-use crate::Clock;
+use crate::ServerClock;
 use crate::db::Db;
 
 pub use change::{NewPubsubItem, PubsubChange, PubsubUsage};
@@ -37,11 +37,11 @@ pub use node::{NodeOwner, NodeOwnerId, NodeRelation, PubsubNode};
 #[derive(Clone)]
 pub struct Pubsub {
     db: Db,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ServerClock>,
 }
 
 impl Pubsub {
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 }

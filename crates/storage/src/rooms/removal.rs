@@ -4,11 +4,9 @@
 //! none. Its rooms do not count for the new account either. A room can lose its last owner in this way. It stays as it
 //! is, and [`RoomList::WithoutOwner`](super::RoomList) lists it.
 
-use jiff::Timestamp;
-
 use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
-use crate::{HostId, Hosts, StorageError};
+use crate::{Cutoff, HostId, Hosts, StorageError};
 
 /// Number of rooms, or of affiliations with a room, that are deleted in one step.
 const BATCH_SIZE: i64 = 100;
@@ -117,7 +115,7 @@ impl Rooms {
     /// Deletes the remains of rooms that were destroyed before this time. Returns their
     /// number. May be cancelled.
     #[crate::boxed]
-    pub async fn delete_remains(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn delete_remains(&self, before: Cutoff) -> Result<u64, StorageError> {
         const SOME: &str = "SELECT id FROM rooms WHERE destroyed_at < ? LIMIT ?";
         let mut deleted = 0;
         loop {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, Transaction, args};
-use crate::{HostId, StorageError};
+use crate::{Cutoff, HostId, StorageError};
 
 /// Number of visits that are deleted or moved in one step.
 const DELETE_STEP: i64 = 1000;
@@ -224,7 +224,7 @@ impl Rooms {
     /// Deletes visits that ended before this time. Returns their number. Works in small
     /// steps, and may be cancelled between them.
     #[crate::boxed]
-    pub async fn delete_visits(&self, before: Timestamp) -> Result<u64, StorageError> {
+    pub async fn delete_visits(&self, before: Cutoff) -> Result<u64, StorageError> {
         const PRESENT: Sql = Sql::differing(
             "DELETE FROM room_visits WHERE id IN (SELECT id FROM room_visits WHERE seen_at < ? LIMIT ?)",
             "DELETE FROM room_visits WHERE seen_at < ? LIMIT ?",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::{AuditFilter, Credentials, NewAuditEntry, Role, RoleChange, SessionLimits};
+use storage::{AuditFilter, Credentials, Cutoff, NewAuditEntry, Role, RoleChange, SessionLimits};
 
 use crate::{Fixture, fixture::SECOND};
 
@@ -224,6 +224,6 @@ async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
     check(text("2 times"), &[3]).await;
     let (since, until) = (Some(all[2].at), Some(all[0].at));
     check(AuditFilter { since, until, ..none() }, &[2, 1]).await;
-    assert_eq!(audit.delete_batch_before(all[1].at).await.unwrap(), 2);
+    assert_eq!(audit.delete_batch_before(Cutoff::for_test(all[1].at)).await.unwrap(), 2);
     check(none(), &[3, 2]).await;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::pin::Pin;
 
 use storage::{
-    Audit, AuditFilter, AuditLog, GroupConfig, Lock, NewApiToken, NewAuditEntry, Role, RosterItem, Scope,
+    Audit, AuditFilter, AuditLog, Cutoff, GroupConfig, Lock, NewApiToken, NewAuditEntry, Role, RosterItem, Scope,
     SessionLimits, StorageError, Subscription,
 };
 
@@ -271,12 +271,27 @@ async fn old_entries_are_pruned_in_batches(g: Fixture) {
     let limit = g.storage.now_micros();
     let young = audit.begin(&entry("young")).await.unwrap();
     assert_eq!(
-        audit.delete_batch_before(storage::time(limit)).await.unwrap(),
+        audit
+            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
+            .await
+            .unwrap(),
         step,
         "one batch"
     );
-    assert_eq!(audit.delete_batch_before(storage::time(limit)).await.unwrap(), 3);
-    assert_eq!(audit.delete_batch_before(storage::time(limit)).await.unwrap(), 0);
+    assert_eq!(
+        audit
+            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
+            .await
+            .unwrap(),
+        3
+    );
+    assert_eq!(
+        audit
+            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
+            .await
+            .unwrap(),
+        0
+    );
     let left = audit.list(&AuditFilter::default(), 10).await.unwrap();
     assert_eq!(left.iter().map(|entry| entry.id).collect::<Vec<_>>(), [young]);
 }

@@ -145,7 +145,9 @@ async fn a_copy_can_be_restored_to_every_kind_of_database(g: Fixture) {
     for kind in Kind::ALL {
         let database = fresh(kind).await.unwrap();
         restore(copy(&g.storage).await, database.url(), false).await.unwrap();
-        let storage = Storage::open(&Options::new(database.url())).await.unwrap();
+        let storage = g
+            .open_again(|options| database.url().clone_into(&mut options.url))
+            .await;
         assert_eq!(rows(copy(&storage).await).await, expected, "{kind}");
         let host = storage.hosts().find("capulet.example").await.unwrap().unwrap();
         let new = storage.accounts().create(host, "tybalt", &credentials(1)).await;

@@ -1,6 +1,6 @@
 //! Devices (XEP-0494).
 
-use storage::{AccountId, Credentials, Device, DeviceUse, Devices, NewToken};
+use storage::{AccountId, Credentials, Cutoff, Device, DeviceUse, Devices, NewToken};
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
@@ -153,8 +153,20 @@ async fn old_devices_are_deleted(g: Fixture) {
     for (client, at) in [("old", START), ("new", START + 1)] {
         devices.record(&[(juliet, used(client, at))]).await.unwrap();
     }
-    assert_eq!(devices.delete_unused(storage::time(START)).await.unwrap(), 0);
-    assert_eq!(devices.delete_unused(storage::time(START + 1)).await.unwrap(), 1);
+    assert_eq!(
+        devices
+            .delete_unused(Cutoff::for_test(storage::time(START)))
+            .await
+            .unwrap(),
+        0
+    );
+    assert_eq!(
+        devices
+            .delete_unused(Cutoff::for_test(storage::time(START + 1)))
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(clients(&g, juliet).await, ["new"]);
 }
 

@@ -2,7 +2,7 @@
 
 use events::{AccountData, EventData, EventTypes, Filter};
 use jiff::Timestamp;
-use storage::{Events, IntegrationKind, LogDirection, NewEvent, NewIntegration, SendAttempt, StoredMessage};
+use storage::{Cutoff, Events, IntegrationKind, LogDirection, NewEvent, NewIntegration, SendAttempt, StoredMessage};
 
 use crate::Fixture;
 
@@ -35,8 +35,9 @@ async fn number_all(g: &Fixture, now: i64) {
 /// Position and JSON of the events behind a cursor.
 async fn read(events: &Events, after: i64) -> Vec<(i64, String)> {
     let blocks = events.read(after).await.unwrap();
+    let clock = storage::ServerClock::new(std::sync::Arc::new(storage::SystemClock));
     let all = blocks.iter().flat_map(storage::EventBlock::events);
-    all.map(|(position, record)| (position, record.to_json(position, &everything()).unwrap()))
+    all.map(|(position, record)| (position, record.to_json(position, &everything(), &clock).unwrap()))
         .collect()
 }
 
@@ -63,9 +64,21 @@ async fn events_are_numbered_in_the_order_of_their_ids_and_expire(g: Fixture) {
         (last_block.since, last_block.expired),
         (Some(storage::time(1002)), None)
     );
-    assert_eq!(events.expire(Timestamp::UNIX_EPOCH, last_block.bytes).await.unwrap(), 1);
+    assert_eq!(
+        events
+            .expire(Cutoff::for_test(Timestamp::UNIX_EPOCH), last_block.bytes)
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(events.backlog(1000).await.unwrap().expired, Some(1001));
-    assert_eq!(events.expire(storage::time(2000), u64::MAX).await.unwrap(), 1);
+    assert_eq!(
+        events
+            .expire(Cutoff::for_test(storage::time(2000)), u64::MAX)
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(events.backlog(1001).await.unwrap().expired, Some(1002));
     assert_eq!(events.backlog(1002).await.unwrap(), storage::Backlog::default());
 }
@@ -140,7 +153,7 @@ async fn a_key_has_one_attempt_whose_message_is_found_in_the_log(g: Fixture) {
         key_hash: vec![1; 32],
         request_hash: vec![2; 32],
         message_id: id.to_owned(),
-        claimed_at: log.next_id().time(),
+        claimed_at: log.clock().time_of(log.next_id()),
         is_sent: false,
     };
     let first = attempt("first");
@@ -158,7 +171,7 @@ async fn a_key_has_one_attempt_whose_message_is_found_in_the_log(g: Fixture) {
     keys.mark_sent(&first).await.unwrap();
     assert!(keys.claim(&attempt("third")).await.unwrap().unwrap().is_sent);
     assert_eq!(
-        keys.forget_before(storage::later(later, storage::days(1)))
+        keys.forget_before(Cutoff::for_test(storage::later(later, storage::days(1))))
             .await
             .unwrap(),
         1

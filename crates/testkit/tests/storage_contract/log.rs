@@ -671,5 +671,5 @@ async fn messages_stay_in_order_if_the_clock_is_set_back_before_a_restart(g: Fix
     g.time.advance(-3_600 * SECOND);
     let restarted = g.open_again(|_| {}).await;
     let next = restarted.log().next_id();
-    assert!(last.id < next && next < a_year_ahead.id, "{next}");
+    assert!(last.id < next && a_year_ahead.id < next, "{next}");
 }

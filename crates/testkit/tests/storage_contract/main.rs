@@ -25,6 +25,7 @@ mod audit;
 mod backup;
 mod backup_records;
 mod blocklist;
+mod clock;
 mod cluster;
 mod compliance;
 mod contact_removal;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::{NewServer, NodeSample, NodeStatus, OutageCause, ServerState};
+use storage::{Cutoff, NewServer, NodeSample, NodeStatus, OutageCause, ServerState};
 
 use crate::Fixture;
 
@@ -57,7 +57,7 @@ async fn old_samples_of_all_servers_are_pruned(g: Fixture) {
     for (key, at) in [("a", 1), ("a", 10), ("b", 2), ("b", 11)] {
         history.add(key, &sample(at)).await.unwrap();
     }
-    assert_eq!(history.prune(storage::time(10)).await.unwrap(), 2);
+    assert_eq!(history.prune(Cutoff::for_test(storage::time(10))).await.unwrap(), 2);
     assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(10)]);
     assert_eq!(history.since("b", storage::time(0)).await.unwrap(), [sample(11)]);
 }
@@ -142,6 +142,6 @@ async fn outages_begin_when_a_server_stops_or_fails_and_end_when_it_is_back(g: F
     history.record_outages(&[], RECENT_MILLIS).await.unwrap();
     assert_eq!(of("cut").await, [(OutageCause::CutOff, true)]);
 
-    history.prune(jiff::Timestamp::MAX).await.unwrap();
+    history.prune(Cutoff::for_test(jiff::Timestamp::MAX)).await.unwrap();
     assert_eq!(history.outages(storage::time(0)).await.unwrap(), []);
 }

@@ -1,6 +1,6 @@
 //! System properties and secrets.
 
-use storage::{Audit, NewValue, Properties, Scope, StorageError};
+use storage::{Audit, Cutoff, NewValue, Properties, Scope, StorageError};
 
 use crate::Fixture;
 use crate::fixture::START;
@@ -296,7 +296,7 @@ async fn the_history_can_be_filtered_by_property_and_pruned(g: Fixture) {
     assert_eq!(after, [Some("3"), Some("1")]);
     assert_eq!(properties.past(of_a[1].id).await.unwrap().as_ref(), Some(&of_a[1]));
     assert_eq!(properties.past(i64::MAX).await.unwrap(), None);
-    assert_eq!(properties.forget_before(of_a[0].at).await.unwrap(), 2);
+    assert_eq!(properties.forget_before(Cutoff::for_test(of_a[0].at)).await.unwrap(), 2);
     assert_eq!(properties.history(None, None, 10).await.unwrap(), of_a[..1]);
     assert_eq!(
         properties.get(&Scope::Cluster, "b").await.unwrap().as_deref(),

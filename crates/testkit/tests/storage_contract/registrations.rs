@@ -5,8 +5,8 @@ use std::time::Duration;
 use std::net::IpAddr;
 
 use storage::{
-    AccountId, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options, OriginKind,
-    RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage, YoungUse,
+    AccountId, Creation, Credentials, Cutoff, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options,
+    OriginKind, RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage, YoungUse,
 };
 
 use crate::Fixture;
@@ -91,7 +91,7 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
         }
         g.storage
             .accounts()
-            .forget_registrations(storage::time(0))
+            .forget_registrations(Cutoff::for_test(storage::time(0)))
             .await
             .unwrap();
     }
@@ -108,7 +108,7 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
     assert_eq!(
         g.storage
             .accounts()
-            .forget_registrations(storage::time(0))
+            .forget_registrations(Cutoff::for_test(storage::time(0)))
             .await
             .unwrap(),
         8
@@ -213,7 +213,7 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
 
     assert_eq!(
         accounts
-            .forget_registrations(storage::time(START + SECOND))
+            .forget_registrations(Cutoff::for_test(storage::time(START + SECOND)))
             .await
             .unwrap(),
         2
@@ -264,8 +264,14 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
         "it has another lock"
     );
 
-    accounts.forget_registrations(jiff::Timestamp::MAX).await.unwrap();
-    let old = accounts.waiting_since(storage::time(START + 2 * HOUR)).await.unwrap();
+    accounts
+        .forget_registrations(Cutoff::for_test(jiff::Timestamp::MAX))
+        .await
+        .unwrap();
+    let old = accounts
+        .waiting_since(Cutoff::for_test(storage::time(START + 2 * HOUR)))
+        .await
+        .unwrap();
     assert_eq!(old.iter().map(|it| it.account).collect::<Vec<_>>(), [ids[1]]);
     let waiting = RegistrationFilter {
         is_waiting: true,
@@ -297,7 +303,13 @@ async fn the_name_of_a_deleted_account_cannot_be_registered(g: Fixture) {
         ..from("192.0.2.1")
     };
     made(&add(&g.storage, g.host, "nurse", &later, None).await);
-    assert_eq!(accounts.forget_deleted(storage::time(START + SECOND)).await.unwrap(), 1);
+    assert_eq!(
+        accounts
+            .forget_deleted(Cutoff::for_test(storage::time(START + SECOND)))
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(
         add(&g.storage, g.host, "juliet", &later, None).await,
         Creation::Reserved

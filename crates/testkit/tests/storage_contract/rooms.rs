@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    AccountId, ArchiveFilter, Credentials, FoundRoom, GroupAffiliations, GroupConfig, HostId, LogDirection, LogOwner,
-    OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber, RoomOccupant,
-    RoomOrder, RoomVisitor, RoomVisitors, StoredMessage, VisitFilter, VisitorsChange,
+    AccountId, ArchiveFilter, Credentials, Cutoff, FoundRoom, GroupAffiliations, GroupConfig, HostId, LogDirection,
+    LogOwner, OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber,
+    RoomOccupant, RoomOrder, RoomVisitor, RoomVisitors, StoredMessage, VisitFilter, VisitorsChange,
 };
 
 use crate::Fixture;
@@ -484,9 +484,18 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
 
     let reserved = rooms.destroyed(g.host, "", 9).await.unwrap();
     assert_eq!(reserved, [("hall".to_owned(), remains)]);
-    assert_eq!(rooms.delete_remains(storage::time(START + SECOND)).await.unwrap(), 0);
     assert_eq!(
-        rooms.delete_remains(storage::time(START + 2 * SECOND)).await.unwrap(),
+        rooms
+            .delete_remains(Cutoff::for_test(storage::time(START + SECOND)))
+            .await
+            .unwrap(),
+        0
+    );
+    assert_eq!(
+        rooms
+            .delete_remains(Cutoff::for_test(storage::time(START + 2 * SECOND)))
+            .await
+            .unwrap(),
         1
     );
     assert_eq!(rooms.find(g.host, "hall").await.unwrap(), None);
@@ -501,7 +510,13 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
     assert!(texts(&g, garden, 9).await.is_empty());
     assert_eq!(rooms.affiliations(garden).await.unwrap(), []);
     rooms.destroy(next, false, None).await.unwrap();
-    assert_eq!(rooms.delete_remains(storage::time(START)).await.unwrap(), 1);
+    assert_eq!(
+        rooms
+            .delete_remains(Cutoff::for_test(storage::time(START)))
+            .await
+            .unwrap(),
+        1
+    );
 }
 
 fn hat(jid: &str, uri: &str) -> RoomHat {
@@ -657,7 +672,13 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     };
     assert_eq!(visits(earlier).await, [first]);
 
-    assert_eq!(rooms.delete_visits(storage::time(START + 3 * SECOND)).await.unwrap(), 1);
+    assert_eq!(
+        rooms
+            .delete_visits(Cutoff::for_test(storage::time(START + 3 * SECOND)))
+            .await
+            .unwrap(),
+        1
+    );
     rooms.destroy(hall, false, None).await.unwrap();
     record(6, RoomVisitors::Left(person("juliet"))).await;
     rooms.clear(hall).await.unwrap();
@@ -687,7 +708,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
         ended.push(visit.has_room_ended);
     }
     assert_eq!(ended, [false, true, true]);
-    assert_eq!(rooms.delete_visits(at).await.unwrap(), 2);
+    assert_eq!(rooms.delete_visits(Cutoff::for_test(at)).await.unwrap(), 2);
 }
 
 async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {

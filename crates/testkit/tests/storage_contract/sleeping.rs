@@ -1,6 +1,6 @@
 //! Sessions that outlive their server, and the room messages that are kept for their devices.
 
-use storage::{AccountId, LogId, PushDevice, SleepChange, SleepingSession, WakeProgress};
+use storage::{AccountId, Cutoff, LogId, PushDevice, SleepChange, SleepingSession, WakeProgress};
 
 use crate::Fixture;
 
@@ -45,7 +45,7 @@ async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
     assert_eq!(sleeping.servers().await.unwrap(), ["b"]);
     sleeping.delete(&new, "b").await.unwrap();
     assert!(sleeping.servers().await.unwrap().is_empty());
-    sleeping.delete_older(8).await.unwrap();
+    sleeping.delete_older(Cutoff::for_test(storage::time(8))).await.unwrap();
     assert_eq!(sleeping.progress("a").await.unwrap(), WakeProgress::default());
 }
 
@@ -80,6 +80,9 @@ async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g:
     assert_eq!(sleeping.usage(juliet).await.unwrap(), (5, 5));
     let changes = [SleepChange::Discard(juliet, vec![id(2), id(3), id(5)])];
     sleeping.apply("a", &changes).await.unwrap();
-    sleeping.delete_older(id(2).timestamp()).await.unwrap();
+    sleeping
+        .delete_older(Cutoff::for_test(storage::time(id(2).timestamp())))
+        .await
+        .unwrap();
     assert_eq!([kept("phone").await, kept("tablet").await], [vec![4], vec![]]);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storage::{
-    AccountId, Credentials, DevicePassword, Devices, GroupConfig, ListQuota, Lock, NewAccount, NewAccountData,
+    AccountId, Credentials, Cutoff, DevicePassword, Devices, GroupConfig, ListQuota, Lock, NewAccount, NewAccountData,
     NewToken, OriginKind, PushDevice, RosterItem, ShownTo, SourceComparison, SourceLink, StorageError,
 };
 
@@ -289,7 +289,7 @@ async fn device_passwords_are_limited_and_end(g: Fixture) {
     g.time.advance(10 * SECOND);
     assert_eq!(devices.passwords(id).await.unwrap(), all[1..]);
     assert_eq!(devices.delete_expired().await.unwrap(), 1);
-    assert_eq!(devices.delete_unused(after(5)).await.unwrap(), 0);
+    assert_eq!(devices.delete_unused(Cutoff::for_test(after(5))).await.unwrap(), 0);
 
     let listed = devices.list(id).await.unwrap();
     let first = listed.iter().find(|it| it.client == all[1].client).unwrap();

@@ -1,6 +1,6 @@
 //! Use of hosts on each day.
 
-use storage::DayStatistics;
+use storage::{Cutoff, DayStatistics};
 
 use crate::Fixture;
 use crate::fixture::START;
@@ -59,6 +59,12 @@ async fn days_are_kept_apart_and_pruned(g: Fixture) {
     };
     assert_eq!(days(0).await, [0, 2]);
     assert_eq!(days(1).await, [2]);
-    assert_eq!(statistics.prune(storage::time(START + DAY)).await.unwrap(), 1);
+    assert_eq!(
+        statistics
+            .prune(Cutoff::for_test(storage::time(START + DAY)))
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(days(0).await, [2]);
 }

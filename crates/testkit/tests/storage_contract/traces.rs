@@ -1,6 +1,6 @@
 //! Traces of messages.
 
-use storage::{Credentials, LogId, TraceBlock, TraceNote, TraceNoteKind, trace_hash};
+use storage::{Credentials, Cutoff, LogId, TraceBlock, TraceNote, TraceNoteKind, trace_hash};
 
 use crate::{Fixture, fixture::START};
 
@@ -30,13 +30,19 @@ async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
     assert_eq!(traces.blocks(7, blocks[5].id).await.unwrap(), blocks[6..]);
     assert!(times(&g, 6).await.is_empty());
 
-    traces.trim(0, START + 3, i64::MAX).await.unwrap();
+    traces
+        .trim(0, Cutoff::for_test(storage::time(START + 3)), i64::MAX)
+        .await
+        .unwrap();
     assert_eq!(times(&g, 7).await, [1, 3, 4, 5, 6, 7]);
     assert_eq!(traces.notes(TraceNoteKind::Evicted, 0).await.unwrap(), []);
 
     let steps = vec![1];
     traces.replace(&TraceBlock { steps, ..block(7) }).await.unwrap();
-    traces.trim(1, START, 150_000).await.unwrap();
+    traces
+        .trim(1, Cutoff::for_test(storage::time(START)), 150_000)
+        .await
+        .unwrap();
     assert_eq!(times(&g, 7).await, [4, 5, 6, 7]);
     let evicted = traces.notes(TraceNoteKind::Evicted, 0).await.unwrap();
     assert_eq!((evicted[0].subject, evicted[0].last_at), (1, START + 3));
@@ -56,7 +62,10 @@ async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
         traces.notes(kind, 15).await.unwrap(),
         [note(2, 5, 15), note(-1, 10, 30)]
     );
-    traces.delete_notes(kind, 30).await.unwrap();
+    traces
+        .delete_notes(kind, Cutoff::for_test(storage::time(30)))
+        .await
+        .unwrap();
     assert_eq!(traces.notes(kind, 0).await.unwrap(), [note(-1, 10, 30)]);
 }
 

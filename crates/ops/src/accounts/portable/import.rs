@@ -333,7 +333,7 @@ impl Creator<'_> {
         // The same messages get the same IDs again if the import is interrupted.
         let times = account.created_at.as_microsecond() - BEFORE_CREATION..;
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
-            let message_id = portable::id_at(at, id);
+            let message_id = self.cx.storage.clock().backdated_id(portable::id_at(at, id));
             StoredMessage::received(id, message_id, &peer, stanza)
         });
         self.cx.storage.log().add_backdated(rows.collect()).await.map(drop)

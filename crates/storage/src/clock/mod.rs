@@ -1,8 +1,32 @@
-//! Source of the current time. It is passed in, so that tests and simulations can control it.
+//! The current time. **No single clock is trusted for anything irreversible.**
+//!
+//! 1. The database stores a *checkpoint*: the last time that a node trusted.
+//! 2. At startup and every few seconds, [`ClockChecks`] compares the system clock with the database's clock and with the
+//!    checkpoint. If the two clocks disagree, [`ServerClock`] follows the one closer to the checkpoint.
+//! 3. Every deletion by age needs a [`Cutoff`], which matches nothing unless all three agree.
+//! 4. An untrusted time never becomes the checkpoint, so neither waiting nor restarting makes it trusted. The clock has
+//!    to be corrected, or an administrator has to confirm it.
+//! 5. If log IDs have run ahead meanwhile, a correction brings their timestamps back (see `timeline`).
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod checks;
+mod server_clock;
+mod timeline;
+
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use jiff::Timestamp;
+
+pub use checks::ClockChecks;
+pub use server_clock::{ClockStatus, Cutoff, ServerClock};
+
+const SECOND: i64 = 1_000_000;
+const HOUR: i64 = 3_600 * SECOND;
+const DAY: i64 = 24 * HOUR;
+/// Largest difference at which two clocks agree, in microseconds.
+const SKEW_MAX: i64 = 15 * SECOND;
+/// Largest jump that needs no confirmation, in microseconds. It covers downtime over a long weekend.
+const JUMP_MAX: i64 = 5 * DAY;
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
@@ -12,6 +36,12 @@ pub trait Clock: Send + Sync + 'static {
     /// The same as a time, for everything else.
     fn now(&self) -> Timestamp {
         time(self.now_micros())
+    }
+
+    /// Microseconds on a clock that cannot be set, since an arbitrary start. A simulated clock returns `None`: it
+    /// defines the time, and is never checked.
+    fn monotonic_micros(&self) -> Option<i64> {
+        None
     }
 }
 
@@ -26,6 +56,11 @@ impl Clock for SystemClock {
             .ok()
             .and_then(|since| i64::try_from(since.as_micros()).ok())
             .unwrap_or(0)
+    }
+
+    fn monotonic_micros(&self) -> Option<i64> {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        Some(i64::try_from(START.elapsed().as_micros()).unwrap_or(i64::MAX))
     }
 }
 

@@ -1,0 +1,326 @@
+//! Compares the system clock with the database's clock and with the last trusted time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use tokio::sync::Mutex;
+
+use super::server_clock::Assessment;
+use super::timeline::{Correction, Timeline};
+use super::{ClockStatus, DAY, JUMP_MAX, SECOND, SKEW_MAX, ServerClock};
+use crate::db::{Db, Sql, args, timed};
+use crate::log_id::EPOCH_MICROS;
+use crate::{LogClock, LogId, StorageError};
+
+/// How often a node with a trusted clock stores the checkpoint.
+const CHECKPOINT_INTERVAL: i64 = 30 * SECOND;
+/// How far IDs may run ahead of the clock without a correction. It exceeds the skew between any two trusted nodes,
+/// which would otherwise correct each other forever.
+const ID_LEAD_MAX: i64 = 4 * SKEW_MAX;
+/// IDs overflow in 2096. An unconfirmed clock may use them up to about 2060.
+const UNCONFIRMED_TICK_MAX: i64 = EPOCH_MICROS + 35 * 365 * DAY;
+/// New IDs do not follow stored ones from after about 2090, because too few would be left.
+const STORED_TICK_MAX: i64 = EPOCH_MICROS + 65 * 365 * DAY;
+
+/// Keeps a [`ServerClock`] up to date.
+pub struct ClockChecks {
+    db: Db,
+    clock: Arc<ServerClock>,
+    ids: Arc<LogClock>,
+    /// The checkpoint that this node last read or wrote. The lock orders checks, so that a slow one cannot overwrite
+    /// a newer result; readers of the clock never take it.
+    checkpoint: Mutex<i64>,
+}
+
+/// What the database knows about the time, in microseconds.
+struct Reading {
+    /// The system clock when the answer arrived.
+    system: i64,
+    /// System clock minus database clock; zero if they agree.
+    skew: i64,
+    /// The last trusted time; zero if none is stored.
+    checkpoint: i64,
+    /// The expected time before the last confirmation.
+    jumped_from: i64,
+    /// The time that was confirmed.
+    jumped_to: i64,
+    /// Number of stored corrections.
+    corrections: i64,
+}
+
+impl ClockChecks {
+    /// How often a running server must call [`Self::check`].
+    pub const INTERVAL: Duration = Duration::from_secs(2);
+
+    /// Assesses the clock before anything is written by it. An existing checkpoint is left alone, because the caller
+    /// may be a command on another machine.
+    #[crate::boxed]
+    pub(crate) async fn open(db: Db, clock: Arc<ServerClock>, ids: Arc<LogClock>) -> Result<Self, StorageError> {
+        let mut checks = Self {
+            db,
+            clock,
+            ids,
+            checkpoint: Mutex::new(0),
+        };
+        checks.load_corrections().await?;
+        if let Some(id) = checks.last_id_before(STORED_TICK_MAX).await? {
+            checks.ids.observe(id);
+        }
+        if checks.is_simulated() {
+            return Ok(checks);
+        }
+
+        let mut reading = checks.read().await?;
+        if reading.checkpoint == 0 {
+            let earlier_clock = reading.system - reading.skew.max(0);
+            let first = checks.infer_checkpoint(earlier_clock).await?;
+            checks.replace_checkpoint(0, first.max(EPOCH_MICROS)).await?;
+            reading = checks.read().await?;
+        }
+        checks.assess(&reading, reading.checkpoint);
+        *checks.checkpoint.get_mut() = reading.checkpoint;
+        Ok(checks)
+    }
+
+    /// Reassesses the clock, advances the checkpoint, and records a correction if IDs have run ahead.
+    ///
+    /// # Errors
+    /// If the database fails. The previous assessment then stays in effect.
+    #[crate::boxed]
+    pub async fn check(&self) -> Result<ClockStatus, StorageError> {
+        if self.is_simulated() {
+            return Ok(ClockStatus::Trusted);
+        }
+        let mut known = self.checkpoint.lock().await;
+        self.clock.publish(self.clock.current());
+
+        // Taken before the query, so that we also see any correction that this ID was made under.
+        let last_tick = self.ids.last_tick();
+        let reading = self.read().await?;
+        if reading.corrections > 0 || self.clock.timeline.load().offset() > 0 {
+            self.load_corrections().await?;
+        }
+
+        let is_news = reading.checkpoint != *known && reading.checkpoint != 0;
+        let expected = if is_news {
+            reading.checkpoint
+        } else {
+            self.clock.current().expected
+        };
+        let assessment = self.assess(&reading, expected);
+        *known = reading.checkpoint;
+
+        // If no node trusts its clock, uptime still advances the checkpoint, so a clock corrected weeks later fits it.
+        let is_trusted = assessment.status == ClockStatus::Trusted;
+        let interval = if is_trusted {
+            CHECKPOINT_INTERVAL
+        } else {
+            3 * CHECKPOINT_INTERVAL
+        };
+        if (assessment.expected - reading.checkpoint).abs() >= interval
+            && self.replace_checkpoint(reading.checkpoint, assessment.expected).await?
+        {
+            *known = assessment.expected;
+        }
+
+        if is_trusted {
+            self.correct_ids(last_tick, assessment.now).await?;
+        }
+        Ok(assessment.status)
+    }
+
+    /// Makes `now`, which an administrator has vouched for, the trusted time of all nodes.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn confirm(&self, now: Timestamp) -> Result<ClockStatus, StorageError> {
+        const SET: &str = "UPDATE counters SET value = ? WHERE name = ?";
+        let expected = self.clock.current().expected;
+        let mut tx = self.db.begin().await?;
+        tx.execute(SET, args![now, "clock_checkpoint"]).await?;
+        tx.execute(SET, args![expected, "clock_jumped_from"]).await?;
+        tx.execute(SET, args![now, "clock_jumped_to"]).await?;
+        tx.commit().await?;
+        self.check().await
+    }
+
+    fn is_simulated(&self) -> bool {
+        self.clock.system.monotonic_micros().is_none()
+    }
+
+    async fn read(&self) -> Result<Reading, StorageError> {
+        const READ: Sql = timed!("SELECT " now ", (SELECT value FROM counters WHERE name = 'clock_checkpoint'), \
+            (SELECT value FROM counters WHERE name = 'clock_jumped_from'), \
+            (SELECT value FROM counters WHERE name = 'clock_jumped_to'), (SELECT COUNT(*) FROM clock_corrections)");
+        let started = self.clock.current().monotonic;
+        let row = self.db.row(READ, args![]).await?;
+        let row = row.ok_or_else(|| StorageError::corrupt("the database did not return its time"))?;
+        let system = self.clock.system.now_micros();
+        let latency = self.clock.current().monotonic - started;
+
+        // The database read its clock at some point during the query. SQLite has no clock of its own.
+        let skew = system - row.int(0)? * 1000;
+        let agrees = !self.db.kind().is_shared() || (-SKEW_MAX..=SKEW_MAX + latency).contains(&skew);
+        Ok(Reading {
+            system,
+            skew: if agrees { 0 } else { skew },
+            checkpoint: row.int(1)?,
+            jumped_from: row.int(2)?,
+            jumped_to: row.int(3)?,
+            corrections: row.int(4)?,
+        })
+    }
+
+    /// Decides which time to use and whether to trust it, and publishes the result.
+    fn assess(&self, reading: &Reading, expected: i64) -> Assessment {
+        let database = reading.system - reading.skew;
+        let best = std::cmp::min_by_key(database, reading.system, |time| (time - expected).abs());
+        let undoes_confirmation = reading.jumped_from < reading.jumped_to
+            && is_near(expected, reading.jumped_to)
+            && is_near(best, reading.jumped_from);
+        let is_plausible = is_near(best, expected) || undoes_confirmation;
+
+        let status = if reading.skew != 0 {
+            ClockStatus::Skewed(SignedDuration::from_micros(reading.skew))
+        } else if is_plausible {
+            ClockStatus::Trusted
+        } else {
+            ClockStatus::Jumped(SignedDuration::from_micros(best - expected))
+        };
+
+        // A jump ahead may be real downtime, and a correction can undo it. A jump back is never followed, because
+        // new data would look old, and be deleted, as soon as the clock is right again.
+        let may_be_downtime = best > expected && best + self.clock.timeline.load().offset() < UNCONFIRMED_TICK_MAX;
+        let assessment = Assessment {
+            status,
+            monotonic: self.clock.current().monotonic,
+            now: if is_plausible || may_be_downtime {
+                best
+            } else {
+                expected
+            },
+            expected: if status == ClockStatus::Trusted { best } else { expected },
+        };
+        self.clock.publish(assessment);
+        assessment
+    }
+
+    /// Returns `false` if another node or an administrator has changed the checkpoint first.
+    async fn replace_checkpoint(&self, old: i64, new: i64) -> Result<bool, StorageError> {
+        const REPLACE: &str = "UPDATE counters SET value = ? WHERE name = 'clock_checkpoint' AND value = ?";
+        Ok(self.db.execute(REPLACE, args![new, old]).await? > 0)
+    }
+
+    /// Estimates when a database without a checkpoint (a new one, or one from 0.1.0) was last in use.
+    async fn infer_checkpoint(&self, now: i64) -> Result<i64, StorageError> {
+        // If activity stops at about `now`, anything far beyond it was written by a wrong clock. If it continues past
+        // `now`, it is today's clock that is behind.
+        if let Some(recent) = self.last_activity_before(now + JUMP_MAX).await?
+            && (now - JUMP_MAX..now + DAY).contains(&recent)
+        {
+            return Ok(recent);
+        }
+        Ok(self.last_activity_before(STORED_TICK_MAX).await?.unwrap_or(now))
+    }
+
+    async fn last_activity_before(&self, end: i64) -> Result<Option<i64>, StorageError> {
+        let queries = [
+            "SELECT MAX(at) FROM node_history WHERE at < ?",
+            "SELECT MAX(created_at) FROM accounts WHERE created_at < ?",
+        ];
+        let last_id = self.last_id_before(end).await?;
+        Ok(self.greatest(queries, end).await?.max(last_id.map(LogId::timestamp)))
+    }
+
+    async fn last_id_before(&self, tick: i64) -> Result<Option<LogId>, StorageError> {
+        let queries = [
+            "SELECT MAX(id) FROM message_log WHERE id < ?",
+            "SELECT MAX(id) FROM audit_log WHERE id < ?",
+        ];
+        let last = self.greatest(queries, LogId::first_at(tick).raw()).await?;
+        Ok(last.map(LogId::from_raw))
+    }
+
+    async fn greatest(&self, queries: [&'static str; 2], bound: i64) -> Result<Option<i64>, StorageError> {
+        let mut greatest = None;
+        for query in queries {
+            if let Some(row) = self.db.row(query, args![bound]).await? {
+                greatest = greatest.max(row.maybe_int(0)?);
+            }
+        }
+        Ok(greatest)
+    }
+
+    async fn correct_ids(&self, last_tick: i64, now: i64) -> Result<(), StorageError> {
+        let timeline = self.clock.timeline.load_full();
+        // Another node may have just corrected these IDs.
+        let is_covered = timeline
+            .corrections()
+            .last()
+            .is_some_and(|last| last_tick < last.first_tick);
+        if is_covered || timeline.time_of(last_tick) - now <= ID_LEAD_MAX {
+            return Ok(());
+        }
+
+        let stored = self.last_id_before(STORED_TICK_MAX).await?;
+        let last_tick = stored.map_or(last_tick, |id| id.timestamp().max(last_tick));
+        self.store_correction(timeline.correction(last_tick, now)).await?;
+        tracing::warn!(
+            ahead_secs = (timeline.time_of(last_tick) - now) / SECOND,
+            "message timestamps were ahead of the clock; new messages get the current time again"
+        );
+        self.load_corrections().await
+    }
+
+    async fn store_correction(&self, correction: Correction) -> Result<(), StorageError> {
+        const ADD: Sql = Sql::differing(
+            "INSERT INTO clock_corrections (first_tick, tick_offset, corrected_at, redates) VALUES (?, ?, ?, ?) \
+             ON CONFLICT (first_tick) DO NOTHING",
+            "INSERT INTO clock_corrections (first_tick, tick_offset, corrected_at, redates) VALUES (?, ?, ?, ?) \
+             ON DUPLICATE KEY UPDATE first_tick = first_tick",
+        );
+        let values = args![
+            correction.first_tick,
+            correction.offset,
+            correction.at,
+            correction.redates
+        ];
+        self.db.execute(ADD, values).await.map(drop)
+    }
+
+    /// Reads the corrections, and stores again those that a failover has lost.
+    async fn load_corrections(&self) -> Result<(), StorageError> {
+        const ALL: &str = "SELECT first_tick, tick_offset, corrected_at, redates FROM clock_corrections";
+        let mut corrections = Vec::new();
+        for row in self.db.rows(ALL, args![]).await? {
+            corrections.push(Correction {
+                first_tick: row.int(0)?,
+                offset: row.int(1)?,
+                at: row.int(2)?,
+                redates: row.flag(3)?,
+            });
+        }
+
+        let previous = self.clock.timeline.load_full();
+        for known in previous.corrections() {
+            if corrections.iter().all(|stored| stored.first_tick != known.first_tick) {
+                self.store_correction(*known).await?;
+                corrections.push(*known);
+            }
+        }
+
+        let timeline = Arc::new(Timeline::new(corrections));
+        self.clock.timeline.store(Arc::clone(&timeline));
+        if let Some(last) = timeline.corrections().last() {
+            self.ids.observe(LogId::first_at(last.first_tick));
+            self.ids.set_offset(last.offset);
+        }
+        Ok(())
+    }
+}
+
+fn is_near(time: i64, other: i64) -> bool {
+    (time - other).abs() <= JUMP_MAX
+}

@@ -1,0 +1,238 @@
+//! The server's view of the current time, and whether it may delete by it. No I/O.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures_util::{Stream, stream};
+use jiff::{SignedDuration, Timestamp};
+use tokio::sync::watch;
+
+use super::timeline::Timeline;
+use super::{Clock, JUMP_MAX, SKEW_MAX, earlier, time};
+use crate::LogId;
+
+/// The system clock, cross-checked by [`ClockChecks`](super::ClockChecks).
+///
+/// Between checks it follows the monotonic clock, so a jump has no effect until it has been assessed.
+pub struct ServerClock {
+    pub(super) system: Arc<dyn Clock>,
+    pub(super) timeline: ArcSwap<Timeline>,
+    assessment: ArcSwap<Assessment>,
+    resumed: watch::Sender<()>,
+}
+
+/// Result of the last clock check. Deletion by age is paused in every state but `Trusted`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClockStatus {
+    /// All clocks agree.
+    Trusted,
+    /// The system clock is ahead of the database's by this much (behind, if negative).
+    Skewed(SignedDuration),
+    /// The clock is ahead of the last trusted time by this much (behind, if negative).
+    Jumped(SignedDuration),
+}
+
+/// Permission to delete data from before a certain time. Every deletion by age needs one, from [`ServerClock::cutoff`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cutoff(Timestamp);
+
+/// The clocks at one instant, in microseconds.
+#[derive(Clone, Copy)]
+pub(super) struct Assessment {
+    pub(super) status: ClockStatus,
+    pub(super) monotonic: i64,
+    /// The time for new data.
+    pub(super) now: i64,
+    /// The last trusted time, advanced by the monotonic clock.
+    pub(super) expected: i64,
+}
+
+impl ServerClock {
+    /// Creates a clock that trusts `system` until the first check.
+    #[must_use]
+    pub fn new(system: Arc<dyn Clock>) -> Self {
+        let now = system.now_micros();
+        Self {
+            assessment: ArcSwap::from_pointee(Assessment {
+                status: ClockStatus::Trusted,
+                monotonic: system.monotonic_micros().unwrap_or(0),
+                now,
+                expected: now,
+            }),
+            timeline: ArcSwap::from_pointee(Timeline::new([])),
+            resumed: watch::Sender::new(()),
+            system,
+        }
+    }
+
+    /// The current time, in microseconds since 1970.
+    #[must_use]
+    pub fn now_micros(&self) -> i64 {
+        self.current().now
+    }
+
+    /// The current time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        time(self.now_micros())
+    }
+
+    /// The cutoff for data older than `age`. It matches nothing while the clock is not trusted.
+    #[must_use]
+    pub fn cutoff(&self, age: Duration) -> Cutoff {
+        let current = self.current();
+        match current.status {
+            ClockStatus::Trusted => Cutoff(earlier(time(current.now), age)),
+            ClockStatus::Skewed(_) | ClockStatus::Jumped(_) => Cutoff(Timestamp::MIN),
+        }
+    }
+
+    /// The cutoff for data that carries its own expiry time.
+    pub(crate) fn expiry_cutoff(&self) -> Cutoff {
+        self.cutoff(Duration::ZERO)
+    }
+
+    /// The time against which readers check whether content has expired, in microseconds since 1970. It ignores an
+    /// unconfirmed jump, so that retained content stays visible. Credentials must expire by [`Clock::now`] instead.
+    #[must_use]
+    pub fn content_micros(&self) -> i64 {
+        let current = self.current();
+        if current.now - current.expected > JUMP_MAX {
+            current.expected
+        } else {
+            current.now
+        }
+    }
+
+    /// Result of the last check.
+    #[must_use]
+    pub fn status(&self) -> ClockStatus {
+        self.assessment.load().status
+    }
+
+    /// Yields whenever the clock becomes trusted again.
+    pub fn resumptions(&self) -> impl Stream<Item = ()> + Send + use<> {
+        stream::unfold(self.resumed.subscribe(), |mut resumed| async move {
+            resumed.changed().await.ok()?;
+            Some(((), resumed))
+        })
+    }
+
+    /// The unchecked time of the system clock.
+    #[must_use]
+    pub fn system_time(&self) -> Timestamp {
+        self.system.now()
+    }
+
+    /// Converts a recent reading of the system clock to this clock. Both are microseconds since 1970.
+    #[must_use]
+    pub fn adjust(&self, system_micros: i64) -> i64 {
+        match self.status() {
+            ClockStatus::Trusted => system_micros,
+            ClockStatus::Skewed(_) | ClockStatus::Jumped(_) => {
+                system_micros + self.now_micros() - self.system.now_micros()
+            }
+        }
+    }
+
+    /// The time at which an ID was assigned.
+    #[must_use]
+    pub fn time_of(&self, id: LogId) -> Timestamp {
+        time(self.micros_of(id))
+    }
+
+    /// Like [`Self::time_of`], in microseconds since 1970.
+    #[must_use]
+    pub fn micros_of(&self, id: LogId) -> i64 {
+        self.timeline.load().time_of(id.timestamp())
+    }
+
+    /// Inclusive lower bound of the IDs dated `time` or later.
+    #[must_use]
+    pub fn first_id_at(&self, time: Timestamp) -> LogId {
+        LogId::first_at(self.timeline.load().first_tick_at(time.as_microsecond()))
+    }
+
+    /// Exclusive upper bound of the IDs dated before `time`. It differs from [`Self::first_id_at`] for a time that the
+    /// clock passed twice.
+    #[must_use]
+    pub fn end_id_at(&self, time: Timestamp) -> LogId {
+        LogId::first_at(self.timeline.load().end_tick_at(time.as_microsecond()))
+    }
+
+    /// Converts an ID that an import has built with [`LogId::first_at`] to one that has that time in this database.
+    #[must_use]
+    pub fn backdated_id(&self, id: LogId) -> LogId {
+        let first = self.first_id_at(time(id.timestamp()));
+        LogId::from_raw(first.raw() | i64::from(id.node()))
+    }
+
+    /// The last assessment, advanced to this instant.
+    pub(super) fn current(&self) -> Assessment {
+        let last = **self.assessment.load();
+        let system = self.system.now_micros();
+        let Some(monotonic) = self.system.monotonic_micros() else {
+            return Assessment {
+                now: system,
+                expected: system,
+                ..last
+            };
+        };
+
+        // Checks run every few seconds, so a longer interval means that the monotonic clock has jumped too.
+        let elapsed = match monotonic - last.monotonic {
+            elapsed @ 0..=JUMP_MAX => elapsed,
+            _ => 0,
+        };
+        let predicted = last.now + elapsed;
+        Assessment {
+            status: last.status,
+            monotonic,
+            now: if (system - predicted).abs() <= SKEW_MAX {
+                system
+            } else {
+                predicted
+            },
+            expected: last.expected + elapsed,
+        }
+    }
+
+    pub(super) fn publish(&self, assessment: Assessment) {
+        let previous = self.assessment.swap(Arc::new(assessment));
+        if previous.status != ClockStatus::Trusted && assessment.status == ClockStatus::Trusted {
+            self.resumed.send_replace(());
+        }
+    }
+}
+
+impl Clock for ServerClock {
+    fn now_micros(&self) -> i64 {
+        self.current().now
+    }
+}
+
+impl fmt::Debug for ServerClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ServerClock").field(&self.status()).finish()
+    }
+}
+
+impl Cutoff {
+    /// Matches data of any age, and so depends on no clock.
+    pub const EVERYTHING: Self = Self(Timestamp::MAX);
+
+    /// A cutoff that bypasses the clock checks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_test(time: Timestamp) -> Self {
+        Self(time)
+    }
+
+    /// Data from before this time may be deleted.
+    #[must_use]
+    pub fn time(self) -> Timestamp {
+        self.0
+    }
+}
