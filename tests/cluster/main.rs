@@ -18,6 +18,7 @@
 mod acked_messages;
 mod allowed;
 mod bosh;
+mod clock;
 mod connections;
 mod copied_database;
 mod crowd;

@@ -58,6 +58,7 @@ mod certificates;
 mod chat_client;
 mod chat_page;
 mod chromium;
+mod clock;
 mod cluster;
 mod commands;
 mod corpus;

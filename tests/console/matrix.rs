@@ -222,6 +222,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/backups/restore", OWNER),
     ("POST", "/backups/restore", OWNER),
     ("GET", "/jobs", SERVER),
+    ("POST", "/jobs/confirm-date", OWNER),
     ("GET", "/self-test", SERVER),
     ("POST", "/self-test", OWNER),
     ("GET", "/logs", SERVER),

@@ -10,6 +10,7 @@
 
 mod calls;
 mod certificates;
+mod clock;
 mod cluster;
 mod compliance;
 mod database;

@@ -13,7 +13,7 @@ use ops::{
 };
 use parking_lot::Mutex;
 use sealing::KeyStatus;
-use storage::{AccountFilter, NodeStatus, Server, Storage, StorageError};
+use storage::{AccountFilter, ClockChecks, NodeStatus, Server, Storage, StorageError};
 use text::text;
 use tokio::{sync::Notify, time::Instant};
 use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
@@ -57,6 +57,7 @@ struct Results {
     is_checking: bool,
     checks: Vec<Finding>,
     limits: Vec<Finding>,
+    clock: Option<Finding>,
     key: Option<Finding>,
     /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
     senders: Vec<ops::logins::Finding>,
@@ -132,6 +133,7 @@ impl HealthMonitor {
             .iter()
             .chain(&results.key)
             .chain(&results.limits)
+            .chain(&results.clock)
             .chain(&results.absent_sources)
             .cloned()
             .map(Into::into)
@@ -195,6 +197,28 @@ impl HealthMonitor {
             ];
             self.results.lock().limits = findings.into_iter().flatten().collect();
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Runs the clock checks, and reports and logs their result. Never returns.
+    pub async fn watch_clock(self, storage: Storage) {
+        loop {
+            let status = storage.clock().status();
+            let finding = crate::clock::finding(status);
+            let previous = std::mem::replace(&mut self.results.lock().clock, finding.clone());
+            if finding != previous {
+                match finding {
+                    Some(finding) => {
+                        let advice = finding.advice.unwrap_or_default();
+                        tracing::error!(?status, "{}; {advice}", finding.message);
+                    }
+                    None => tracing::info!("the clock is trusted again; deletion of expired data resumes"),
+                }
+            }
+
+            tokio::time::sleep(ClockChecks::INTERVAL).await;
+            // Database errors are reported by other checks.
+            let _ = storage.clock_checks().check().await;
         }
     }
 

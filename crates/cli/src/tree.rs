@@ -17,6 +17,11 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "add list find show password password-link lock unlock delete bulk deleted release device export import",
     ),
     ("account.device", "The clients that can log in to an account", ""),
+    (
+        "clock",
+        "The server's clock: check it, or confirm the date after a jump",
+        "",
+    ),
     ("job", "Jobs: the regular work of the servers", ""),
     ("admin", "Administrators: accounts that may use the console", ""),
     (

@@ -85,7 +85,7 @@ impl Job {
     #[must_use]
     pub fn woken_by(self, events: impl Stream + Send + 'static) -> Self {
         Self {
-            events: events.map(drop).fuse().boxed(),
+            events: stream::select(self.events, events.map(drop)).boxed(),
             ..self
         }
     }

@@ -124,6 +124,7 @@ pub const WARNING_SUBJECTS: &[&str] = &[
     "abuse",
     "failover",
     "self-test",
+    "clock",
 ];
 
 const CACHE: Label = label("cache", &[]);

@@ -173,6 +173,8 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("DELETE", "/administrators/{jid}", OWNER),
     ("GET", "/audit", SERVER),
     ("GET", "/jobs", SERVER),
+    ("GET", "/clock", SERVER),
+    ("POST", "/clock/confirm", OWNER),
     ("GET", "/self-test", SERVER),
     ("POST", "/self-test", OWNER),
     ("GET", "/logs", SERVER),

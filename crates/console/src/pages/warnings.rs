@@ -54,6 +54,7 @@ const CURES: &[(&str, &str, Label)] = &[
     ("abuse", "/abuse", Label("Show the senders")),
     ("backup", "/backups", Label("Go to backups")),
     ("certificate", "/certificates", Label("Get a certificate")),
+    ("clock", "/jobs", Label("Check the clock")),
     ("cluster", "/cluster", Label("Go to clustering")),
     ("connections", "/settings/connections", Label("Change the limits")),
     ("database", "/database", Label("Go to the database")),

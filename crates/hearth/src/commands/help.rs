@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 /// The groups, each with its commands. A command that is missing here comes last.
 const GROUPS: &[(&str, &str)] = &[
-    ("Start", "run config property host certificate"),
+    ("Start", "run config property host certificate clock"),
     ("Watch", "status check self-test health warning log audit job trace"),
     ("Accounts", "account group invite registration source session lockout"),
     ("Administrators", "admin token"),

@@ -401,6 +401,11 @@ impl Startup<'_> {
             move || is_senior() && !stop.is_cancelled()
         };
         jobs.extend(services.sources.jobs(tasks.clone(), may_compare));
+        // Catch up on the deletions that were paused while the clock was not trusted.
+        let jobs = jobs
+            .into_iter()
+            .map(|job| job.woken_by(store.storage.clock().resumptions()))
+            .collect();
         // A server that cannot join its cluster needs its certificates, too: for its console, and for its first clients.
         runner.start(vec![shared.job(changes())], is_senior.clone(), &tasks, &stop);
         background.spawn_until_stopped(async move {
@@ -437,6 +442,7 @@ impl Startup<'_> {
         background.spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.router), xmpp.event_node.clone()));
         background.spawn_until_stopped(node.health.clone().watch_integrations(Arc::clone(services)));
         xmpp.integrations.follow_cluster(&xmpp.router, &node.cluster);
+        background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
             Configuration::clone(configuration),

@@ -1,5 +1,6 @@
 //! The running server: its state, its logs, its jobs, its warnings, its self-test, its database and its mail.
 
+mod clock;
 mod database;
 mod jobs;
 mod logs;
@@ -11,13 +12,15 @@ mod warning_mails;
 mod warning_messages;
 mod warnings;
 
-pub use self::{database::*, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*, warnings::*};
+pub use self::{clock::*, database::*, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*, warnings::*};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ShowServer>();
     table.add::<ListLogLines>();
     table.add_with_command::<ListJobs>();
+    table.add_with_command::<ShowClock>();
+    table.add_with_command::<ConfirmClock>();
     table.add_with_command::<ListWarnings>();
     table.add_with_command::<CheckAgain>();
     table.add::<DismissWarning>();

@@ -1,0 +1,133 @@
+//! The state of the server's clock, and the confirmation of the date after a jump.
+
+use jiff::{civil::Date, tz::Offset};
+use storage::ClockStatus;
+
+use crate::operation::prelude::*;
+
+/// Show whether this server trusts its clock. While it does not, it deletes nothing by age.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowClock {}
+
+/// The state of a server's clock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClockReport {
+    /// Time of the system clock.
+    pub system_time: Timestamp,
+    /// Why deletion by age is paused. None: the clock is trusted.
+    #[schema(value_type = Option<String>)]
+    pub problem: Option<Text>,
+    /// Time of the database's clock, if it differs from the system clock.
+    pub database_time: Option<Timestamp>,
+    /// The time that the server expected, if the clock has jumped and the date needs confirmation.
+    pub expected_time: Option<Timestamp>,
+}
+
+impl Operation for ShowClock {
+    const NAME: &str = "clock.show";
+    const ROUTE: Route = Route::get("/clock");
+    const NEEDS: Needs = Needs::Server;
+    type Output = ClockReport;
+
+    async fn run(self, cx: Call<'_>) -> Result<ClockReport, OpsError> {
+        let status = cx.storage.clock().status();
+        let system_time = cx.storage.clock().system_time();
+        let mut report = ClockReport {
+            system_time,
+            problem: clock_problem(status),
+            database_time: None,
+            expected_time: None,
+        };
+        match status {
+            ClockStatus::Trusted => {}
+            ClockStatus::Skewed(ahead) => report.database_time = system_time.checked_sub(ahead).ok(),
+            ClockStatus::Jumped(ahead) => report.expected_time = system_time.checked_sub(ahead).ok(),
+        }
+        Ok(report)
+    }
+}
+
+impl Command for ShowClock {
+    fn print(&self, report: &ClockReport) -> Printout {
+        let state = report
+            .problem
+            .as_ref()
+            .map_or_else(|| "the clock is trusted".to_owned(), ToString::to_string);
+        let times = [
+            ("system time", Some(report.system_time)),
+            ("database time", report.database_time),
+            ("expected time", report.expected_time),
+        ];
+        let times = times
+            .into_iter()
+            .filter_map(|(name, time)| Some(format!("{name}: {}", time_text(time?))));
+        std::iter::once(state).chain(times).collect()
+    }
+}
+
+/// Confirm today's date after a clock jump or long downtime. Everything that has expired by that date is then deleted.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ConfirmClock {
+    /// Today's date as YYYY-MM-DD. Take it from a calendar, not from the server.
+    pub date: String,
+}
+
+impl Operation for ConfirmClock {
+    const NAME: &str = "clock.confirm";
+    const ROUTE: Route = Route::post("/clock/confirm").body("ClockConfirmation");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.date))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let Ok(date) = self.date.trim().parse::<Date>() else {
+            return Err(OpsError::invalid("date", text!("write the date as YYYY-MM-DD")));
+        };
+        let now = cx.storage.clock().system_time();
+        // The administrator may be in any time zone.
+        let [earliest, latest] = [-12, 14].map(|hours| Offset::constant(hours).to_datetime(now).date());
+        if !(earliest..=latest).contains(&date) {
+            let why = text!(
+                "the server's clock says {time}: correct the clock instead",
+                time = time_text(now)
+            );
+            return Err(OpsError::invalid("date", why));
+        }
+
+        let checks = cx.storage.clock_checks();
+        let mut status = checks.check().await?;
+        if matches!(status, ClockStatus::Jumped(_)) {
+            status = checks.confirm(now).await?;
+        }
+        clock_problem(status).map_or(Ok(()), |problem| Err(OpsError::Refused(problem)))
+    }
+}
+
+impl Command for ConfirmClock {
+    fn print(&self, (): &()) -> Printout {
+        "the date is confirmed; expired data will be deleted".into()
+    }
+}
+
+/// Explains why deletion by age is paused. `None` if it is not.
+#[must_use]
+pub fn clock_problem(status: ClockStatus) -> Option<Text> {
+    Some(match status {
+        ClockStatus::Trusted => return None,
+        ClockStatus::Skewed(ahead) if ahead.is_positive() => {
+            text!("clock skew: the server's clock is ahead of the database's, so this server deletes no expired data")
+        }
+        ClockStatus::Skewed(_) => {
+            text!("clock skew: the server's clock is behind the database's, so this server deletes no expired data")
+        }
+        ClockStatus::Jumped(ahead) if ahead.is_positive() => {
+            text!("the clock is more than 5 days ahead of the last trusted time, so no expired data is deleted")
+        }
+        ClockStatus::Jumped(_) => {
+            text!("the clock is more than 5 days behind the last trusted time, so no expired data is deleted")
+        }
+    })
+}
