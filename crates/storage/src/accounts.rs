@@ -10,7 +10,8 @@ use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
 use crate::{
-    AskNodes, HostId, Log, ServerClock, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub, rooms,
+    AskNodes, Changed, HostId, Log, ServerClock, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub,
+    rooms,
 };
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
@@ -149,6 +150,7 @@ impl Accounts {
                 return Ok(false);
             }
             self.log.events.write_of_account(&mut tx, account, event).await?;
+            tx.journal(Changed::Access(account)).await?;
             tx.commit().await.map(|()| true)
         };
         self.logins.changing(Some(account), change).await
@@ -197,6 +199,7 @@ impl Accounts {
             Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
+        tx.journal(Changed::Access(account)).await?;
         tx.commit().await?;
         Ok((left, deleted))
     }

@@ -7,7 +7,7 @@ use setting::Choice;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
-use crate::{AccountId, HostId, StorageError};
+use crate::{AccountId, Changed, HostId, StorageError};
 
 /// Preferences and limits of all archives.
 #[derive(Clone)]
@@ -139,6 +139,7 @@ impl Archives {
             let jid = key(StaticText("an address, in bytes,"), jid, MAX_JID_BYTES)?;
             tx.execute(ADD, args![account, jid, rule.as_str()]).await?;
         }
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 

@@ -3,7 +3,7 @@
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, key};
-use crate::{AccountId, HostId, ListQuota, StorageError};
+use crate::{AccountId, Changed, HostId, ListQuota, StorageError};
 
 /// Values that the quota of a block list limits.
 pub(crate) const QUOTA: [StaticText; 2] = [
@@ -99,6 +99,7 @@ impl Blocking {
             .await?;
         }
         quota.check(tx.row(SIZE, args![account]).await?.as_ref(), QUOTA)?;
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -112,6 +113,7 @@ impl Blocking {
             )
             .await?;
         }
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -119,7 +121,11 @@ impl Blocking {
     #[crate::boxed]
     pub async fn clear(&self, account: AccountId) -> Result<(), StorageError> {
         self.db
-            .execute("DELETE FROM blocked WHERE account_id = ?", args![account])
+            .execute_journaled(
+                Changed::Profile(account),
+                "DELETE FROM blocked WHERE account_id = ?",
+                args![account],
+            )
             .await
             .map(|_| ())
     }

@@ -6,7 +6,7 @@ use events::EventData;
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Row, Sql, Transaction, Value, args};
-use crate::{AccountId, Accounts, PushDevice, StorageError};
+use crate::{AccountId, Accounts, Changed, PushDevice, StorageError};
 
 /// The SCRAM keys of an account, one set per hash function.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -171,6 +171,8 @@ impl Accounts {
             .events
             .write_of_account(&mut tx, account, EventData::PasswordChanged)
             .await?;
+        tx.journal(Changed::Access(account)).await?;
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await?;
         Ok(Some(next))
     }

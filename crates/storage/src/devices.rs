@@ -8,7 +8,7 @@ use text::StaticText;
 
 use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
 use crate::login_cache::LoginCache;
-use crate::{AccountId, Cutoff, ServerClock, StorageError};
+use crate::{AccountId, Changed, Cutoff, ServerClock, StorageError};
 
 /// ID of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -186,6 +186,8 @@ impl Devices {
         if device.has_own_password || !device.knows_password {
             tx.execute(DELETE, args![id.0]).await?;
         }
+        tx.journal(Changed::Access(account)).await?;
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await?;
         Ok(Some(device))
     }

@@ -22,6 +22,7 @@
 //! | removal of deleted accounts from the rosters of others | `contact_removal` |
 //! | removal of what blocked senders have left | `waiting` |
 //! | queries of a login, also during an outage of the database | `logins`, `login_cache`, `session_data` |
+//! | journal of changes to data that servers cache | `journal` |
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
 
@@ -65,6 +66,7 @@ mod idempotency;
 mod imports;
 mod integrations;
 mod invitations;
+mod journal;
 mod key_shapes;
 mod list_quota;
 mod locked_accounts;
@@ -159,6 +161,7 @@ pub use hosts::{Host, HostId, Hosts};
 pub use idempotency::{IdempotencyKeys, SendAttempt};
 pub use integrations::{Integration, IntegrationKind, Integrations, NewIntegration};
 pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewCard, NewInvitation};
+pub use journal::{Changed, Journal, JournalCursor};
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Transaction, args, key};
-use crate::{AccountId, ServerClock, StorageError};
+use crate::{AccountId, Changed, ServerClock, StorageError};
 
 /// ID of a client's registration at a push service. Each registration gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -130,6 +130,7 @@ impl PushServices {
             let delete = "DELETE FROM push_services WHERE account_id = ? AND id <= ?";
             tx.execute(delete, args![account, newest]).await?;
         }
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -138,8 +139,16 @@ impl PushServices {
     pub async fn disable(&self, account: AccountId, service: &str, node: Option<&str>) -> Result<(), StorageError> {
         const DISABLE_SERVICE: &str = "DELETE FROM push_services WHERE account_id = ? AND service = ?";
         let disabled = match node {
-            Some(node) => self.db.execute(DISABLE_NODE, args![account, service, node]).await,
-            None => self.db.execute(DISABLE_SERVICE, args![account, service]).await,
+            Some(node) => {
+                self.db
+                    .execute_journaled(Changed::Profile(account), DISABLE_NODE, args![account, service, node])
+                    .await
+            }
+            None => {
+                self.db
+                    .execute_journaled(Changed::Profile(account), DISABLE_SERVICE, args![account, service])
+                    .await
+            }
         };
         disabled.map(|_| ())
     }
@@ -148,7 +157,12 @@ impl PushServices {
     #[crate::boxed]
     pub async fn disable_all(&self, account: AccountId) -> Result<bool, StorageError> {
         // Most accounts have none. A read then costs less than a write.
-        Ok(!self.list(account).await?.is_empty() && self.db.execute(DISABLE_ALL, args![account]).await? > 0)
+        Ok(!self.list(account).await?.is_empty()
+            && self
+                .db
+                .execute_journaled(Changed::Profile(account), DISABLE_ALL, args![account])
+                .await?
+                > 0)
     }
 
     /// Reads the account's registrations, the oldest first.

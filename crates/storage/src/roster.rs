@@ -8,7 +8,7 @@ use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Sql, Transaction, args, key};
 use crate::roster_row::{columns, insert, row};
-use crate::{AccountId, ListQuota, StorageError};
+use crate::{AccountId, Changed, ListQuota, StorageError};
 
 /// Subscription state of a contact (RFC 6121 §2.1.2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -254,6 +254,7 @@ impl Roster {
             args![version, account],
         )
         .await?;
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await?;
         Ok(RosterEdited {
             before,

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::accounts::{COLUMNS, mark_groups_changed, select};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::roster_row::columns;
-use crate::{Account, AccountId, Accounts, HostId, Lock, NewAccountData, RosterItem, StorageError, Subscription};
+use crate::{
+    Account, AccountId, Accounts, Changed, HostId, Lock, NewAccountData, RosterItem, StorageError, Subscription,
+};
 
 /// The tie between an account and the sources of its host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,6 +165,7 @@ impl Accounts {
             let rows = tx
                 .rows(own!("SELECT localpart FROM accounts", ""), args![host.get(), source])
                 .await?;
+            tx.journal(Changed::Everything).await?;
             tx.commit().await?;
             rows.iter().map(|row| row.text(0)).collect()
         };
@@ -199,6 +202,8 @@ impl Accounts {
             tx.add_data(&[(account, &NewAccountData { contacts, ..*data })]).await?;
             tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
                 .await?;
+            tx.journal(Changed::Access(account)).await?;
+            tx.journal(Changed::Profile(account)).await?;
             tx.commit().await.map(|()| true)
         };
         self.logins.changing(Some(account), change).await
@@ -219,6 +224,9 @@ impl Transaction {
         const NEXT: &str = "UPDATE accounts SET credentials_version = \
              CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1 WHERE id = ?";
         let floor = self.version_floor();
+        self.journal(Changed::Access(account)).await?;
+        // Push registrations end together with the logins.
+        self.journal(Changed::Profile(account)).await?;
         self.execute(NEXT, args![floor, floor, account]).await.map(|_| ())
     }
 

@@ -203,6 +203,12 @@ impl Storage {
         &self.inner.backups
     }
 
+    /// Journal of changes to data that servers cache.
+    #[must_use]
+    pub fn journal(&self) -> crate::Journal {
+        crate::Journal::new(self.inner.db.clone())
+    }
+
     /// XMPP domains of this deployment.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Db, Sql, args};
-use crate::{AccountId, HostId, StorageError};
+use crate::{AccountId, Changed, HostId, StorageError};
 
 /// Treatment of messages whose sender is no contact of their recipient.
 ///
@@ -92,8 +92,16 @@ impl StrangerPolicies {
         );
         const REMOVE: &str = "DELETE FROM account_stranger_policies WHERE account_id = ?";
         match policy {
-            Some(policy) => self.db.execute(SET, args![account, policy.as_str()]).await?,
-            None => self.db.execute(REMOVE, args![account]).await?,
+            Some(policy) => {
+                self.db
+                    .execute_journaled(Changed::Profile(account), SET, args![account, policy.as_str()])
+                    .await?
+            }
+            None => {
+                self.db
+                    .execute_journaled(Changed::Profile(account), REMOVE, args![account])
+                    .await?
+            }
         };
         Ok(())
     }

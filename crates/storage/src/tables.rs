@@ -46,6 +46,8 @@ pub(crate) const TABLES: &[Table] = tables![
     "host_statistics": Lasting,
     "tokens": Lasting,
     "login_changes": Volatile,
+    "change_journal": Volatile,
+    "device_revocations": Volatile,
     "devices": Lasting,
     "sign_ons": Lasting,
     "sign_on_codes": Volatile,

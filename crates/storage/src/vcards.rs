@@ -3,7 +3,7 @@
 use text::StaticText;
 
 use crate::db::{Db, Sql, args};
-use crate::{AccountId, StorageError};
+use crate::{AccountId, Changed, StorageError};
 
 /// Stores the vCard of an account. Parameters: account, XML.
 const SET: Sql = Sql::differing(
@@ -45,7 +45,10 @@ impl Vcards {
                 limit: max_bytes,
             });
         }
-        self.db.execute(SET, args![account, xml]).await.map(|_| ())
+        self.db
+            .execute_journaled(Changed::Vcard(account), SET, args![account, xml])
+            .await
+            .map(|_| ())
     }
 
     /// Notes that the vCard has the profile from the account's source: see [`crate::SourceAccount::has_profile`].

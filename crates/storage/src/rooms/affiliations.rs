@@ -3,8 +3,8 @@
 use text::StaticText;
 
 use super::{RoomNumber, Rooms};
-use crate::StorageError;
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, key};
+use crate::{Changed, StorageError};
 
 /// Affiliation of a user with a room. Users without an affiliation have no row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl Rooms {
             put(&mut tx, room, affiliation).await?;
         }
         tx.write_events(&self.events).await?;
+        tx.journal(Changed::Room(room)).await?;
         tx.commit().await
     }
 }

@@ -3,8 +3,8 @@
 use text::StaticText;
 
 use super::{RoomNumber, Rooms};
-use crate::StorageError;
 use crate::db::{MAX_JID_BYTES, args, key};
+use crate::{Changed, StorageError};
 
 /// A title of one user in a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,7 @@ impl Rooms {
             let values = args![room.get(), jid, number, hat.uri.as_str(), hat.title.as_str()];
             tx.execute(ADD, values).await?;
         }
+        tx.journal(Changed::Room(room)).await?;
         tx.commit().await
     }
 }

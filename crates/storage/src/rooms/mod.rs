@@ -50,7 +50,7 @@ pub use visits::{PastRoom, RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, Vi
 pub use webhooks::WebhookRoom;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
-use crate::{Clock, Log, StorageError};
+use crate::{Changed, Clock, Log, StorageError};
 
 /// The id of a room. Ids are never reused: a new room with the address of a destroyed one inherits nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -292,7 +292,10 @@ impl Rooms {
             config.is_locked,
             room.get(),
         ];
-        self.db.execute(SET, values).await.map(|_| ())
+        self.db
+            .execute_journaled(Changed::Room(room), SET, values)
+            .await
+            .map(|_| ())
     }
 
     /// Stores the message that set the subject of a room.

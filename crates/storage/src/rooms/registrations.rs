@@ -4,7 +4,7 @@ use text::StaticText;
 
 use super::Rooms;
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, args, key};
-use crate::{AccountId, StorageError};
+use crate::{AccountId, Changed, StorageError};
 
 impl Rooms {
     /// Maximum number of such rooms of one account.
@@ -47,6 +47,7 @@ impl Rooms {
             }
             tx.execute(ADD, args![account, room, nick]).await?;
         }
+        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 }

@@ -6,7 +6,7 @@
 
 use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
-use crate::{Cutoff, HostId, Hosts, StorageError};
+use crate::{Changed, Cutoff, HostId, Hosts, StorageError};
 
 /// Number of rooms, or of affiliations with a room, that are deleted in one step.
 const BATCH_SIZE: i64 = 100;
@@ -40,6 +40,7 @@ impl Rooms {
         let had_groups = tx.execute(GROUPS, args![room.get()]).await? > 0;
         tx.execute(OCCUPANTS, args![room.get()]).await?;
         tx.write_events(&self.events).await?;
+        tx.journal(Changed::Room(room)).await?;
         tx.commit().await?;
         // Without the announcement, members lose their bookmarks at their next login.
         if had_groups && let Err(error) = self.announce_groups().await {
@@ -155,6 +156,12 @@ impl Hosts {
 
 /// Removes a deleted account, by its bare JID, from all rooms.
 pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<(), StorageError> {
+    const ROOMS: &str =
+        "SELECT room_id FROM room_affiliations WHERE jid = ? UNION SELECT room_id FROM room_hats WHERE jid = ?";
+    for row in tx.rows(ROOMS, args![jid, jid]).await? {
+        let room = RoomNumber::new(row.int(0)?);
+        tx.journal(Changed::Room(room)).await?;
+    }
     for sql in [
         "UPDATE rooms SET creator = '' WHERE creator = ?",
         "DELETE FROM room_affiliations WHERE jid = ?",
@@ -191,5 +198,6 @@ pub(crate) async fn forget_domain(tx: &mut Transaction, domain: &str) -> Result<
     for sql in [CREATORS, AFFILIATIONS, HATS, OCCUPANTS] {
         tx.execute(sql, args![domain]).await?;
     }
+    tx.journal(Changed::Everything).await?;
     Ok(())
 }

@@ -1,0 +1,230 @@
+//! The change journal, from which servers learn which of their in-memory copies are stale.
+//!
+//! **Invariant:** a read returns every change that became visible since the cursor's previous read, or
+//! [`Changed::Everything`].
+//!
+//! 1. The transaction that makes a change inserts an unstamped row. The row commits if and only if the change does, even
+//!    if the writer never learns the outcome. Writers share no lock.
+//! 2. A server that has seen the row stamps it with the database's time.
+//! 3. A read returns the unstamped rows and those stamped since the previous read, without duplicates.
+//!
+//! A timestamp or sequence number assigned by the writer would not work: a commit can become visible arbitrarily late,
+//! for example while it waits for a synchronous standby, and readers would already have moved past it.
+
+use std::collections::HashSet;
+use std::time::Instant;
+
+use crate::db::{AT_ONCE, Db, Sql, Transaction, Value, args, many, padded, timed};
+use crate::{AccountId, RoomNumber, StorageError};
+
+/// `seen_at` of an unstamped row. It sorts after every time, so one range scan finds both kinds of row.
+const UNSTAMPED: i64 = i64::MAX;
+/// Overlap between consecutive reads, which absorbs replication lag and clock skew between Galera nodes.
+const OVERLAP_MILLIS: i64 = 5_000;
+/// Minimum time for which stamped rows are kept.
+const RETENTION_MILLIS: i64 = 3_600_000;
+/// Maximum number of rows per query.
+const ROWS_MAX: u32 = 100_000;
+
+/// Data whose in-memory copies are stale.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Changed {
+    /// Anything may have changed.
+    Everything,
+    /// An account's existence, lock, credentials or devices.
+    Access(AccountId),
+    /// An account's [profile](crate::StoredProfile), such as its roster or block list.
+    Profile(AccountId),
+    /// An account's vCard, which includes its avatar.
+    Vcard(AccountId),
+    /// A room's existence, configuration, affiliations or hats.
+    Room(RoomNumber),
+}
+
+/// The change journal.
+pub struct Journal {
+    db: Db,
+}
+
+/// A reader's position in the journal. The default position is the present.
+#[derive(Debug)]
+pub struct JournalCursor {
+    read_at: Instant,
+    /// The database's time at the previous read, in milliseconds.
+    database_time: Option<i64>,
+    /// [`Times::epoch`] at the previous read.
+    epoch: Option<i64>,
+    /// Rows that the previous read found.
+    seen: HashSet<i64>,
+}
+
+/// The database's time and the range of `seen_at`, in milliseconds.
+struct Times {
+    now: i64,
+    oldest: Option<i64>,
+    newest: Option<i64>,
+    /// Changes when the database server restarts or fails over.
+    epoch: Option<i64>,
+}
+
+impl Journal {
+    pub(crate) fn new(db: Db) -> Self {
+        Self { db }
+    }
+
+    /// Returns what any process has changed since the cursor's previous read. The first read may include older changes.
+    ///
+    /// # Errors
+    /// If the database fails. The cursor does not move then, nor if the future is dropped.
+    #[crate::boxed]
+    pub async fn read(&self, cursor: &mut JournalCursor) -> Result<HashSet<Changed>, StorageError> {
+        const SINCE: &str = "SELECT id, kind, subject FROM change_journal WHERE seen_at >= ? LIMIT ?";
+        let read_at = Instant::now();
+        let times = self.times().await?;
+        let since = cursor.previous_read(times.now) - OVERLAP_MILLIS;
+        let mut rows = Vec::new();
+        if times.newest >= Some(since) {
+            rows = self.db.rows(SINCE, args![since, i64::from(ROWS_MAX)]).await?;
+        }
+
+        let mut changes = HashSet::new();
+        // A lost commit takes its journal row with it, and not every loss is detected.
+        let may_have_lost_commits = cursor.epoch.is_some() && cursor.epoch != times.epoch;
+        if may_have_lost_commits || times.now - since > RETENTION_MILLIS / 2 || rows.len() >= ROWS_MAX as usize {
+            changes.insert(Changed::Everything);
+        }
+        let mut seen = HashSet::new();
+        for row in &rows {
+            let id = row.int(0)?;
+            seen.insert(id);
+            if !cursor.seen.contains(&id) {
+                changes.insert(Changed::from_columns(row.int(1)?, row.int(2)?));
+            }
+        }
+
+        *cursor = JournalCursor {
+            read_at,
+            database_time: Some(times.now),
+            epoch: times.epoch,
+            seen,
+        };
+        Ok(changes)
+    }
+
+    /// Stamps new rows and deletes expired ones. This only keeps reads short; they are correct without it.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn compact(&self) -> Result<(), StorageError> {
+        const NEW: &str = "SELECT id FROM change_journal WHERE seen_at = ? ORDER BY id LIMIT ?";
+        const STAMP: &str = concat!("UPDATE change_journal SET seen_at = ? WHERE id IN (", many!("?"), ")");
+        const EXPIRE: &str = "DELETE FROM change_journal WHERE seen_at < ?";
+        let rows = self.db.rows(NEW, args![UNSTAMPED, i64::from(ROWS_MAX)]).await?;
+        let mut ids = Vec::new();
+        for row in &rows {
+            ids.push([Value::from(row.int(0)?)]);
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+
+        // The time is read after the rows, so it is later than their commits.
+        let times = self.times().await?;
+        for chunk in ids.chunks(AT_ONCE) {
+            let mut values = vec![Value::from(times.now)];
+            values.extend(padded(chunk));
+            self.db.execute(STAMP, &values).await?;
+        }
+
+        let expired_before = times.now - RETENTION_MILLIS;
+        if times.oldest.is_some_and(|oldest| oldest < expired_before) {
+            self.db.execute(EXPIRE, args![expired_before]).await?;
+        }
+        Ok(())
+    }
+
+    async fn times(&self) -> Result<Times, StorageError> {
+        const TIMES: Sql = timed!("SELECT " now ", (SELECT MIN(seen_at) FROM change_journal), \
+                                   (SELECT MAX(seen_at) FROM change_journal), \
+                                   (SELECT version_floor FROM database_epoch WHERE id = 1)");
+        let row = self.db.row(TIMES, args![]).await?;
+        let row = row.ok_or_else(|| StorageError::corrupt("the database did not return its time"))?;
+        Ok(Times {
+            now: row.int(0)?,
+            oldest: row.maybe_int(1)?,
+            newest: row.maybe_int(2)?,
+            epoch: row.maybe_int(3)?,
+        })
+    }
+}
+
+impl JournalCursor {
+    /// Time of the previous read by the database's clock. That clock can step, and the monotonic clock can stand still in
+    /// a suspended VM, so the earlier estimate wins.
+    fn previous_read(&self, now: i64) -> i64 {
+        let elapsed = i64::try_from(self.read_at.elapsed().as_millis()).unwrap_or(now);
+        self.database_time.unwrap_or(now).min(now - elapsed)
+    }
+}
+
+impl Default for JournalCursor {
+    fn default() -> Self {
+        Self {
+            read_at: Instant::now(),
+            database_time: None,
+            epoch: None,
+            seen: HashSet::new(),
+        }
+    }
+}
+
+impl Changed {
+    fn columns(self) -> (i64, i64) {
+        match self {
+            Self::Everything => (0, 0),
+            Self::Access(account) => (1, account.get()),
+            Self::Profile(account) => (2, account.get()),
+            Self::Vcard(account) => (3, account.get()),
+            Self::Room(room) => (4, room.get()),
+        }
+    }
+
+    fn from_columns(kind: i64, subject: i64) -> Self {
+        match kind {
+            1 => Self::Access(AccountId::new(subject)),
+            2 => Self::Profile(AccountId::new(subject)),
+            3 => Self::Vcard(AccountId::new(subject)),
+            4 => Self::Room(RoomNumber::new(subject)),
+            _ => Self::Everything,
+        }
+    }
+}
+
+impl Transaction {
+    /// Records in the journal that this transaction changes cached data.
+    pub(crate) async fn journal(&mut self, changed: Changed) -> Result<(), StorageError> {
+        const ADD: &str = "INSERT INTO change_journal (id, kind, subject, seen_at) VALUES (?, ?, ?, ?)";
+        let id = i64::from_be_bytes(secure_random::bytes());
+        let (kind, subject) = changed.columns();
+        self.execute(ADD, args![id, kind, subject, UNSTAMPED]).await.map(drop)
+    }
+}
+
+impl Db {
+    /// Runs a statement that changes cached data and journals it atomically. Returns the number of affected rows.
+    pub(crate) async fn execute_journaled(
+        &self,
+        changed: Changed,
+        sql: impl Into<Sql>,
+        values: &[Value<'_>],
+    ) -> Result<u64, StorageError> {
+        let mut tx = self.begin().await?;
+        let affected = tx.execute(sql, values).await?;
+        if affected > 0 {
+            tx.journal(changed).await?;
+            tx.commit().await?;
+        }
+        Ok(affected)
+    }
+}
