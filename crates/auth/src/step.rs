@@ -34,6 +34,8 @@ pub struct Authenticated {
     pub jid: Jid,
     /// Version of the account's credentials. After a change of the password, the login is no longer valid.
     pub credentials_version: i64,
+    /// See [`storage::Login::revocations_version`].
+    pub revocations_version: i64,
     /// End of the lower limits of an account that its user has registered. It may be past.
     /// `None` for guests, and if an administrator answers for the account.
     pub young_until: Option<Timestamp>,

@@ -120,6 +120,7 @@ impl Server {
             device: None,
             bound_at_micros: 0,
             credentials_version: row.map_or(0, |row| row.credentials_version),
+            revocations_version: 0,
             is_bind2: false,
         };
         let session = self.router.bind(&account, full.clone(), info, ConflictPolicy::Refuse);

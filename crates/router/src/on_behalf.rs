@@ -92,6 +92,7 @@ impl Router {
             device: None,
             bound_at_micros: self.storage().now_micros(),
             credentials_version: 0,
+            revocations_version: 0,
             is_bind2: false,
         };
         let (generation, inbox) = (self.next_generation(), Inbox::new(self.settings().inbox_stanzas));

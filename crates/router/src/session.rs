@@ -111,6 +111,8 @@ pub struct ClientInfo {
     pub bound_at_micros: i64,
     /// Version of the account's credentials at the login; 0 for guests.
     pub credentials_version: i64,
+    /// [`storage::Login::revocations_version`] at the login; 0 for guests.
+    pub revocations_version: i64,
     /// Whether it binds by XEP-0386, whose answer has the state of the archive. Only the binding uses this.
     pub is_bind2: bool,
 }

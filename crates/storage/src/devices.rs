@@ -186,6 +186,7 @@ impl Devices {
         if device.has_own_password || !device.knows_password {
             tx.execute(DELETE, args![id.0]).await?;
         }
+        tx.record_revocation(account, &device).await?;
         tx.journal(Changed::Access(account)).await?;
         tx.journal(Changed::Profile(account)).await?;
         tx.commit().await?;

@@ -26,6 +26,7 @@
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
 
+mod access;
 mod account_list;
 mod account_origins;
 mod accounts;
@@ -118,6 +119,7 @@ mod young_uses;
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 
+pub use access::AccountAccess;
 pub use account_list::{AccountCount, AccountFilter, AccountOrder, Cursor, LoginFilter};
 pub use account_origins::{AccountOrigin, OriginKind};
 pub use accounts::{Account, AccountId, Accounts, Lock};

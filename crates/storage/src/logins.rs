@@ -29,8 +29,9 @@ pub struct Login {
     pub credentials: Credentials,
     /// Number of password changes.
     pub credentials_version: i64,
+    /// Increases whenever one of the account's devices is logged out.
+    pub revocations_version: i64,
     /// See [`Account::link`].
-    #[serde(with = "link_as_flag")]
     pub link: SourceLink,
     /// See [`AccountOrigin::young_until`].
     pub young_until: Option<Timestamp>,
@@ -63,31 +64,6 @@ pub struct LoginQuery {
 pub struct LoginAnswer {
     found: Option<(Login, Vec<Token>)>,
     is_from_database: bool,
-    /// The whole [`Login::link`]. Nodes before schema 14 neither send nor read it.
-    #[serde(deserialize_with = "link_if_sent")]
-    link: Option<SourceLink>,
-}
-
-fn link_if_sent<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<SourceLink>, D::Error> {
-    Ok(Option::deserialize(deserializer).unwrap_or_default())
-}
-
-/// Nodes before schema 14 only know whether an account is in a directory.
-mod link_as_flag {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::SourceLink;
-
-    pub(super) fn serialize<S: Serializer>(link: &SourceLink, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bool(link.source.is_some())
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SourceLink, D::Error> {
-        Ok(SourceLink {
-            source: bool::deserialize(deserializer)?.then(|| SourceLink::FIRST_SOURCE.to_owned()),
-            ..SourceLink::default()
-        })
-    }
 }
 
 /// Function that asks all other nodes. They answer with [`Accounts::answer_login_query`]; `None` is a node that
@@ -156,7 +132,6 @@ impl Accounts {
         let is_from_database = read.is_ok();
         let found = read.unwrap_or_else(|_| self.remembered(host, localpart, client));
         LoginAnswer {
-            link: found.as_ref().map(|(login, _)| login.link.clone()),
             found: found.map(|(login, tokens)| (Login::clone(&login), tokens)),
             is_from_database,
         }
@@ -250,7 +225,8 @@ impl Accounts {
                 select!(
                     concat!(
                         ", sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, sha256_salt, sha256_iterations, \
-                         sha256_stored_key, sha256_server_key, source, invited_by, young_until",
+                         sha256_stored_key, sha256_server_key, source, invited_by, young_until, \
+                         (SELECT MAX(r.version) FROM device_revocations r WHERE r.account_id = accounts.id)",
                         $tokens
                     ),
                     concat!("LEFT JOIN account_origins ON account_id = id ", $join, "WHERE host_id = ? AND localpart = ?")
@@ -263,8 +239,8 @@ impl Accounts {
             "LEFT JOIN (SELECT id AS token, account_id AS owner, mechanism, secret, expires_at, counter, \
              created_at AS issued_at, client FROM tokens) t ON owner = id AND client = ? AND expires_at > ? "
         );
-        /// Columns of the credentials, of the origin, and of the token.
-        const FIRST: [usize; 3] = [COLUMNS, COLUMNS + 8, COLUMNS + 11];
+        /// Columns of the credentials, of the origin, of the revocations version, and of the token.
+        const FIRST: [usize; 4] = [COLUMNS, COLUMNS + 8, COLUMNS + 11, COLUMNS + 12];
         let generation = self.logins.generation();
         let rows = match client {
             None => self.db.rows(FIND, args![host.get(), localpart]).await?,
@@ -280,12 +256,13 @@ impl Accounts {
             Account::read(row)?,
             Credentials::read(row, FIRST[0])?,
             origin.as_ref(),
+            row.maybe_int(FIRST[2])?.unwrap_or(0),
         ));
         self.logins.insert(generation, host, localpart, &login);
         let mut tokens = Vec::new();
         if let Some(client) = client {
             for row in &rows {
-                tokens.extend(Token::read(row, FIRST[2])?);
+                tokens.extend(Token::read(row, FIRST[3])?);
             }
             tokens.sort_by_key(|token| std::cmp::Reverse(token.id));
             self.logins.insert_tokens(generation, login.account, client, &tokens);
@@ -303,10 +280,7 @@ fn best_source(
     let have_all_answered = answers.iter().all(Option::is_some);
     let mut candidates = Vec::from_iter(remembered);
     for answer in answers.into_iter().flatten() {
-        let found = answer.found.map(|(login, tokens)| {
-            let link = answer.link.unwrap_or(login.link);
-            (Arc::new(Login { link, ..login }), tokens)
-        });
+        let found = answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
         if answer.is_from_database {
             return Ok(found);
         }
@@ -317,49 +291,21 @@ fn best_source(
     newest.filter(|_| have_all_answered).map(Some).ok_or(error)
 }
 
-fn login(account: Account, credentials: Credentials, origin: Option<&AccountOrigin>) -> Login {
+fn login(
+    account: Account,
+    credentials: Credentials,
+    origin: Option<&AccountOrigin>,
+    revocations_version: i64,
+) -> Login {
     let has_moved = origin.is_some_and(|it| matches!(it.source, OriginKind::Import | OriginKind::Directory));
     Login {
         account: account.id,
         lock: account.lock,
         credentials,
         credentials_version: account.credentials_version,
+        revocations_version,
         link: account.link,
         young_until: origin.and_then(|origin| origin.young_until),
         moving_in_since: (has_moved && account.last_login.is_none()).then_some(account.created_at),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-
-    /// [`Login`] and [`LoginAnswer`] as nodes before schema 14 have them.
-    type EarlierLogin = (
-        AccountId,
-        Option<Lock>,
-        Credentials,
-        i64,
-        bool,
-        Option<Timestamp>,
-        Option<Timestamp>,
-    );
-    type EarlierAnswer = (Option<(EarlierLogin, Vec<Token>)>, bool);
-
-    #[test]
-    fn nodes_before_schema_14_exchange_logins_with_this_one() {
-        let login = (AccountId::new(7), None, Credentials::default(), 3, true, None, None);
-        let earlier: EarlierAnswer = (Some((login, Vec::new())), true);
-        let mut answer: LoginAnswer = postcard::from_bytes(&postcard::to_allocvec(&earlier).unwrap()).unwrap();
-        let link = &answer.found.as_ref().unwrap().0.link;
-        assert_eq!((link.source.as_deref(), &answer.link), (Some("ldap"), &None));
-
-        answer.link = Some(link.clone());
-        let sent = postcard::to_allocvec(&answer).unwrap();
-        let (read, _) = postcard::from_bytes::<EarlierAnswer>(&sent).unwrap();
-        assert_eq!(read.unwrap().0, earlier.0.unwrap().0);
-        assert_eq!(postcard::from_bytes::<LoginAnswer>(&sent).unwrap().link, answer.link);
     }
 }

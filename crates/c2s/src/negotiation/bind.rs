@@ -112,6 +112,7 @@ impl Negotiation {
                 .filter(|_| authenticated.device.is_none()),
             bound_at_micros: SystemClock.now_micros(),
             credentials_version: authenticated.credentials_version,
+            revocations_version: authenticated.revocations_version,
             is_bind2: false,
         }
     }

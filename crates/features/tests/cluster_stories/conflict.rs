@@ -29,6 +29,7 @@ fn client_info() -> ClientInfo {
         device: None,
         bound_at_micros: 0,
         credentials_version: 0,
+        revocations_version: 0,
         is_bind2: false,
     }
 }

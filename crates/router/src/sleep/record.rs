@@ -104,6 +104,8 @@ impl Record {
             device: self.device.clone(),
             bound_at_micros: self.entry.bound_at_micros,
             credentials_version: self.credentials_version,
+            // An adopted session ends with its push registration, which logging the device out deletes.
+            revocations_version: i64::MAX,
             is_bind2: false,
         }
     }

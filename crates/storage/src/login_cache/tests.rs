@@ -14,6 +14,7 @@ fn login(account: i64) -> Arc<Login> {
         lock: None,
         credentials: Credentials::default(),
         credentials_version: 0,
+        revocations_version: 0,
         link: crate::SourceLink::default(),
         young_until: None,
         moving_in_since: None,

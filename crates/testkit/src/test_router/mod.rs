@@ -185,6 +185,7 @@ impl Harness {
             device: None,
             bound_at_micros: 0,
             credentials_version: row.map_or(0, |row| row.credentials_version),
+            revocations_version: 0,
             is_bind2: false,
         };
         let session = self

@@ -1,0 +1,103 @@
+//! The stored state that decides whether an established session may continue.
+
+use std::collections::HashMap;
+
+use crate::db::{AT_ONCE, Transaction, Value, args, many, padded};
+use crate::{AccountId, Accounts, Device, Lock, StorageError};
+
+/// Number of device revocations kept per account; several times the number of devices it can have.
+const REVOCATIONS_MAX: i64 = 256;
+
+/// What an account's sessions are validated against.
+#[derive(Debug)]
+pub struct AccountAccess {
+    /// The prepared localpart of the account's JID.
+    pub localpart: String,
+    /// Whether a lock is in force.
+    pub is_locked: bool,
+    /// See [`Login::credentials_version`](crate::Login::credentials_version).
+    pub credentials_version: i64,
+    revocations: Vec<DeviceRevocation>,
+}
+
+#[derive(Debug)]
+struct DeviceRevocation {
+    version: i64,
+    client: String,
+    resource: String,
+}
+
+impl AccountAccess {
+    /// Whether a device was logged out (XEP-0494) after a login with this
+    /// [`revocations_version`](crate::Login::revocations_version). `client` is empty for a client without an ID.
+    #[must_use]
+    pub fn is_device_revoked(&self, client: &str, resource: &str, revocations_version: i64) -> bool {
+        self.revocations.iter().any(|revoked| {
+            let is_same_device = revoked.resource == resource || (!client.is_empty() && revoked.client == client);
+            is_same_device && revoked.version > revocations_version
+        })
+    }
+}
+
+impl Accounts {
+    /// Reads the access state of these accounts, bypassing the login cache. Deleted accounts are absent from the result.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn access(&self, accounts: &[AccountId]) -> Result<HashMap<AccountId, AccountAccess>, StorageError> {
+        const READ: &str = concat!(
+            "SELECT a.id, a.localpart, a.credentials_version, a.locked, a.locked_until, r.version, r.client, r.resource \
+             FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.id IN (",
+            many!("?"),
+            ")"
+        );
+        let ids: Vec<_> = accounts.iter().map(|account| [Value::from(*account)]).collect();
+        let mut found = HashMap::new();
+        for chunk in ids.chunks(AT_ONCE) {
+            for row in self.db.rows(READ, &padded(chunk)).await? {
+                let lock = Lock {
+                    reason: None,
+                    until: row.maybe_time(4)?,
+                };
+                let access = found.entry(row.account(0)?).or_insert(AccountAccess {
+                    localpart: row.text(1)?,
+                    is_locked: row.flag(3)? && lock.is_in_force(self.clock.now()),
+                    credentials_version: row.int(2)?,
+                    revocations: Vec::new(),
+                });
+                if let Some(version) = row.maybe_int(5)? {
+                    access.revocations.push(DeviceRevocation {
+                        version,
+                        client: row.text(6)?,
+                        resource: row.text(7)?,
+                    });
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl Transaction {
+    /// Records that a device is logged out. The caller has locked the account.
+    pub(crate) async fn record_revocation(&mut self, account: AccountId, device: &Device) -> Result<(), StorageError> {
+        const NTH_NEWEST: &str =
+            "SELECT version FROM device_revocations WHERE account_id = ? ORDER BY version DESC LIMIT 1 OFFSET ?";
+        const ADD: &str = "INSERT INTO device_revocations (account_id, version, client, resource) VALUES (?, ?, ?, ?)";
+        const TRIM: &str = "DELETE FROM device_revocations WHERE account_id = ? AND version <= ?";
+        let newest = self.row(NTH_NEWEST, args![account, 0_i64]).await?;
+        let newest = newest.map_or(Ok(0), |row| row.int(0))?;
+        let version = newest.max(self.version_floor()) + 1;
+        self.execute(
+            ADD,
+            args![account, version, device.client.as_str(), device.resource.as_str()],
+        )
+        .await?;
+
+        if let Some(surplus) = self.row(NTH_NEWEST, args![account, REVOCATIONS_MAX]).await? {
+            self.execute(TRIM, args![account, surplus.int(0)?]).await?;
+        }
+        Ok(())
+    }
+}
