@@ -120,6 +120,7 @@ impl Registration {
         self.authenticator
             .check_new_password(name, &filled.password, role.is_some())
             .map_err(|error| refusal(request, &error))?;
+        let _credentials = session.credentials_lock().await;
         let version = session.credentials_version();
         let device = PushDevice {
             resource: session.resource(),

@@ -8,6 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -200,14 +201,28 @@ impl Account {
             return Ok(());
         }
         let changes = self.changes.load(Ordering::Acquire);
-        let now = Profile::load(self, storage).await?;
-        profile.contacts.store(now.contacts.load_full());
-        profile.blocked.store(now.blocked.load_full());
-        profile.archive.store(now.archive.load_full());
-        profile.strangers.store(now.strangers.load_full());
-        profile.push.store(now.push.load_full());
+        profile.replace(Profile::load(self, storage).await?);
         self.changes_read.store(changes, Ordering::Release);
         Ok(())
+    }
+
+    /// Reloads the profile without making stanzas wait for the database. Returns the previous profile if its roster or
+    /// block list differs and no other node has reported a change.
+    pub(crate) async fn resync_profile(&self, storage: &Storage) -> Result<Option<Profile>, StorageError> {
+        /// A change that is stuck in the database must not hold up the resync of other accounts.
+        const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+        let one_at_a_time = tokio::time::timeout(LOCK_TIMEOUT, self.changing.lock()).await;
+        let (Ok(_), Some(profile)) = (&one_at_a_time, self.loaded()) else {
+            // This also covers a first load that is in progress and may have read the old state.
+            self.invalidate_profile();
+            return Ok(None);
+        };
+
+        let changes = self.changes.load(Ordering::Acquire);
+        let before = profile.replace(Profile::load(self, storage).await?);
+        let was_missed = self.is_fresh() && !profile.has_same_lists(&before);
+        self.changes_read.store(changes, Ordering::Release);
+        Ok(was_missed.then_some(before))
     }
 
     /// Marks the profile as stale, because another node changed it.

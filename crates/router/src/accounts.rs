@@ -8,10 +8,11 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::Jid;
-use storage::{AccountId, Storage, StorageError};
+use storage::{AccountId, Changed, Storage, StorageError};
 
 use crate::{
-    Account, Hosts, NewRecipients, Profile, database_timeout::within_timeout, peers::ClusterState, sharing::Sharing,
+    Account, Hosts, NewRecipients, Profile, Resync, database_timeout::within_timeout, peers::ClusterState,
+    sharing::Sharing,
 };
 
 /// Accounts that are added at least between two removals of unused ones. A removal reads all accounts.
@@ -28,6 +29,7 @@ pub struct Accounts {
     hosts: Arc<Hosts>,
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
+    resync: Arc<Resync>,
     cached: Mutex<Cache>,
     pub(crate) sources: OnceLock<Arc<dyn NewRecipients>>,
 }
@@ -116,6 +118,7 @@ impl Accounts {
         hosts: Arc<Hosts>,
         cluster_state: Arc<ClusterState>,
         sharing: Arc<Sharing>,
+        resync: Arc<Resync>,
         capacity: usize,
     ) -> Self {
         Self {
@@ -123,6 +126,7 @@ impl Accounts {
             hosts,
             cluster_state,
             sharing,
+            resync,
             cached: Mutex::new(Cache::new(capacity)),
             sources: OnceLock::new(),
         }
@@ -145,7 +149,12 @@ impl Accounts {
             .map(|entry| entry.account)
         {
             Some(0) => return Ok(Some(Arc::new(Account::anonymous(jid.to_bare())))),
-            Some(number) => return Ok(Some(self.get_or_insert(AccountId::new(number), jid))),
+            Some(number) => {
+                let account = self.get_or_insert(AccountId::new(number), jid);
+                // The other node may not have noticed yet that the account was deleted.
+                self.resync.request(Changed::Access(account.id));
+                return Ok(Some(account));
+            }
             None => {}
         }
         let (Some(local), Some(host)) = (jid.local(), self.hosts.id(jid.domain())) else {
@@ -191,6 +200,17 @@ impl Accounts {
     pub(crate) fn all(&self) -> Vec<Arc<Account>> {
         let cache = self.cached.lock();
         cache.accounts.values().map(|cached| cached.account.clone()).collect()
+    }
+
+    /// Removes a deleted account, but not a newer one with the same name.
+    pub(crate) fn evict(&self, deleted: &Account) {
+        let accounts = &mut self.cached.lock().accounts;
+        if accounts
+            .get(&deleted.jid)
+            .is_some_and(|cached| cached.account.id == deleted.id)
+        {
+            accounts.remove(&deleted.jid);
+        }
     }
 
     /// Removes an account that was deleted, or changed in the database by other means.

@@ -4,10 +4,12 @@ use setting::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use storage::{SessionData, SessionStart, StorageError, within_login_timeout};
+use storage::{Changed, SessionData, SessionStart, StorageError, within_login_timeout};
 use tokio::time::timeout;
 
-use crate::{Account, ClientInfo, Inbox, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
+use crate::{
+    Account, ClientInfo, Inbox, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone, resync,
+};
 
 /// Policy for a resource that another session of the account has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +78,10 @@ impl Router {
             let (holder, policy) = match binding.attempt().await {
                 Ok(()) => {
                     let session = binding.finish();
+                    // Binding does not check whether the device was logged out since it presented its token (XEP-0484).
+                    if session.client.mechanism.starts_with("HT-") {
+                        self.resync.request(Changed::Access(account.id));
+                    }
                     // Its host may have been removed during the login.
                     if !self.hosts().contains(session.jid.domain()) {
                         session.close(host_gone());
@@ -159,6 +165,7 @@ impl Router {
         );
         match within_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
+                resync::close_predecessors(self.directory(), account);
                 session.set_start(&data, waiting_events);
                 if account
                     .loaded()
@@ -168,7 +175,10 @@ impl Router {
                 }
                 Ok(Some(data))
             }
-            Ok(SessionStart::WithoutDatabase) => Ok(None),
+            Ok(SessionStart::WithoutDatabase) => {
+                self.resync.request(Changed::Access(account.id));
+                Ok(None)
+            }
             Ok(SessionStart::Refused) => Err(outdated_login()),
             Err(error) => Err(self.unavailable("binding a resource", &error)),
         }

@@ -8,7 +8,8 @@ use protocol::{Condition, Element, Jid, Stanza, StanzaError, xep::Xep, xep::disc
 use storage::SessionData;
 
 use crate::{
-    Account, Context, Features, FilterResult, Flow, Phase, Ports, Request, Session, SessionEntry, SharingChange, Side,
+    Account, Context, Features, FilterResult, Flow, Phase, Ports, Profile, Request, Session, SessionEntry,
+    SharingChange, Side,
 };
 
 /// An extension of the protocol.
@@ -112,6 +113,10 @@ pub trait Feature: Any + Send + Sync {
     /// A message of the same feature on another node, sent with [`Context::send_to_nodes`], for an account with
     /// sessions here.
     async fn node_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
+
+    /// A resync found a change to the account's roster or block list that this node had missed. The account already has
+    /// the new profile. Each node acts for its own sessions.
+    async fn profile_resynced(&self, _cx: &Context, _account: &Arc<Account>, _before: &Profile) {}
 
     /// An account is about to be deleted. Its rows are still there.
     async fn account_removed(&self, _cx: &Context, _account: &Arc<Account>) {}

@@ -26,7 +26,8 @@
 //! | presence | `presence` |
 //! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
 //! | stanzas for one session | `inbox`; messages that do not fit into it: `inbox_overflow`; time of late ones: `delay` |
-//! | start and end of a session | `bind`, `session_end`, `lost_commits` |
+//! | start and end of a session | `bind`, `session_end` |
+//! | keeping in-memory copies in line with the database | `resync` |
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |
 //! | sessions of phones that have no connection for days | `sleep` |
@@ -72,7 +73,6 @@ mod inbox;
 mod inbox_overflow;
 mod invited;
 mod iq;
-mod lost_commits;
 mod message_events;
 mod message_rules;
 mod message_store;
@@ -91,6 +91,7 @@ mod recent_recipients;
 mod recipients;
 mod remote_strangers;
 mod removal;
+mod resync;
 mod route;
 mod sender_queues;
 mod senders;
@@ -158,6 +159,7 @@ pub use ports::{Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandl
 pub use protocol::xep::Xep;
 pub use push::{Alert, must_see};
 pub use recipients::NewRecipients;
+pub use resync::{Holder, Resync, Stale};
 pub use sender_queues::SenderQueues;
 pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
@@ -235,6 +237,7 @@ pub struct Router {
     is_log_readable: AtomicBool,
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
+    resync: Arc<Resync>,
     blocklist: blocklist::BlocklistState,
 }
 
@@ -246,11 +249,13 @@ impl Router {
         let cluster_state = ClusterState::new(storage.clone());
         let directory = Arc::new(Directory::default());
         let sharing = Arc::new(Sharing::new(directory.clone(), cluster_state.clone()));
+        let resync = Arc::new(Resync::new());
         let accounts = Accounts::new(
             storage.clone(),
             hosts.clone(),
             cluster_state.clone(),
             sharing.clone(),
+            resync.clone(),
             settings.cached_accounts,
         );
         let services = Services::new(hosts.clone());
@@ -282,6 +287,7 @@ impl Router {
             is_log_readable: AtomicBool::new(true),
             cluster_state,
             sharing,
+            resync,
         })
     }
 

@@ -60,6 +60,7 @@ pub struct Session {
     pub capture: StanzaCapture,
     start: Mutex<Option<start::Start>>,
     credentials_version: AtomicI64,
+    credentials_lock: tokio::sync::Mutex<()>,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
     /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
@@ -159,6 +160,7 @@ impl Session {
             account,
             start: Mutex::default(),
             credentials_version: AtomicI64::new(client.credentials_version),
+            credentials_lock: tokio::sync::Mutex::default(),
             address: Mutex::new(client.address),
             client,
             inbox,
@@ -204,6 +206,12 @@ impl Session {
     /// Records that the client has changed the password, or has logged in again to resume its stream.
     pub fn set_credentials_version(&self, version: i64) {
         self.credentials_version.store(version, Ordering::Release);
+    }
+
+    /// Held from before a client changes its password until [`Self::set_credentials_version`], so that a resync does not
+    /// mistake the change for somebody else's.
+    pub async fn credentials_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.credentials_lock.lock().await
     }
 
     /// Address of the client's present connection, or of the last one.

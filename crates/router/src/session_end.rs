@@ -1,6 +1,6 @@
 //! End of a session: lost connections, and stanzas that the client did not get.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, Stanza, StreamError};
 use storage::LogId;
@@ -11,10 +11,13 @@ use crate::{
     inbox::{self, Remaining},
     message_rules::should_store,
     peers::frame::MessageOutcome,
+    resync::REVOKED,
 };
 
 /// Undelivered stanzas that are routed again before other tasks get a turn.
 const REDIRECT_BATCH: usize = 32;
+/// Time for which the end of a session waits for a node that is rejoining its cluster.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Router {
     /// Handles that the client of a session has lost its connection, and may resume its stream later. Until then other
@@ -35,6 +38,10 @@ impl Router {
     /// Ends a session: informs features and other nodes, releases the resource, and gives undelivered messages back to
     /// the log. Called once, by the session's own task.
     pub async fn end(self: &Arc<Self>, session: &Arc<Session>, undelivered: VecDeque<Delivery>) {
+        if !self.is_active() && (session.has_flag(REVOKED) || self.cluster_state().is_resyncing()) {
+            // The other sessions of this node survive the rejoin, and only an active node can tell them of this end.
+            let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.until_active())).await;
+        }
         if self.is_active() {
             session.inbox.set_ending();
             // The end must not overtake the client's last stanzas.

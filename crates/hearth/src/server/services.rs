@@ -434,6 +434,7 @@ impl Startup<'_> {
         let readiness = || Arc::clone(&self.readiness);
 
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
+        background.spawn_until_stopped(router::Resync::follow(xmpp.router.context()));
         background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_blocklist());
         background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));

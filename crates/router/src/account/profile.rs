@@ -75,6 +75,22 @@ impl Profile {
         }
     }
 
+    /// Replaces the contents and returns the previous ones.
+    pub(super) fn replace(&self, new: Self) -> Self {
+        Self {
+            contacts: self.contacts.swap(new.contacts.into_inner()).into(),
+            blocked: self.blocked.swap(new.blocked.into_inner()).into(),
+            archive: self.archive.swap(new.archive.into_inner()).into(),
+            strangers: self.strangers.swap(new.strangers.into_inner()).into(),
+            push: self.push.swap(new.push.into_inner()).into(),
+        }
+    }
+
+    /// Whether both profiles have the same roster items and block list.
+    pub(super) fn has_same_lists(&self, other: &Self) -> bool {
+        self.contacts().items == other.contacts().items && self.blocked().jids == other.blocked().jids
+    }
+
     pub(crate) fn with_strangers(self, policy: Option<StrangerPolicy>) -> Self {
         self.strangers.store(policy.map(Arc::new));
         self

@@ -38,8 +38,10 @@ pub(crate) struct ClusterState {
     peers: ArcSwap<Arc<dyn Peers>>,
     /// Number of times that `peers` was replaced.
     replaced: AtomicU64,
-    /// Notified when `peers` is replaced.
+    /// Notified when `peers` is replaced, and when a [`ResyncFence`] is dropped.
     on_replaced: Notify,
+    /// Number of live [`ResyncFence`]s.
+    resync_fences: AtomicUsize,
     /// Sessions on other nodes.
     pub(crate) remote_sessions: RemoteSessions,
     /// Sessions that move from this node to another.
@@ -74,6 +76,7 @@ impl ClusterState {
             peers: ArcSwap::from_pointee(Arc::new(Standalone::default())),
             replaced: AtomicU64::new(0),
             on_replaced: Notify::new(),
+            resync_fences: AtomicUsize::new(0),
             remote_sessions: RemoteSessions::default(),
             outgoing_transfers: OutgoingTransfers::default(),
             incoming_transfers: IncomingTransfers::default(),
@@ -116,7 +119,17 @@ impl ClusterState {
     }
 
     pub(crate) fn is_active(&self) -> bool {
-        self.peers.load().is_active()
+        self.peers.load().is_active() && !self.is_resyncing()
+    }
+
+    /// Keeps this node inactive, whatever its peers say, until the returned value is dropped.
+    pub(super) fn fence_for_resync(&self) -> ResyncFence<'_> {
+        self.resync_fences.fetch_add(1, Ordering::AcqRel);
+        ResyncFence(self)
+    }
+
+    pub(crate) fn is_resyncing(&self) -> bool {
+        self.resync_fences.load(Ordering::Acquire) > 0
     }
 
     /// Waits until this node is active again, through whatever peers it has then.
@@ -127,7 +140,7 @@ impl ClusterState {
             on_replaced.as_mut().enable();
             let peers = self.peers();
             tokio::select! {
-                () = peers.until_active() => return,
+                () = peers.until_active(), if !self.is_resyncing() => return,
                 () = on_replaced => {}
             }
         }
@@ -278,6 +291,16 @@ impl ClusterState {
             }
             idle.await;
         }
+    }
+}
+
+/// See [`ClusterState::fence_for_resync`].
+pub(super) struct ResyncFence<'a>(&'a ClusterState);
+
+impl Drop for ResyncFence<'_> {
+    fn drop(&mut self) {
+        self.0.resync_fences.fetch_sub(1, Ordering::AcqRel);
+        self.0.on_replaced.notify_waiters();
     }
 }
 

@@ -1,4 +1,5 @@
-//! Changes of the cluster: a node fails, or this one joins or leaves. The sessions of this node stay open throughout.
+//! Changes of the cluster: a node fails, or this one joins or leaves. The sessions of this node stay open unless their
+//! access was revoked meanwhile.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -14,7 +15,7 @@ use storage::{LogId, StorageError};
 use super::{
     Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
 };
-use crate::{Account, ConflictPolicy, Router, Session, in_flight::Origins};
+use crate::{Account, ConflictPolicy, Router, Session, in_flight::Origins, resync::REVOKED};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
 const PUBLISH_ATTEMPTS: usize = 8;
@@ -172,11 +173,20 @@ impl Router {
         // released here, and other nodes say which they still have when this node locks them. All are released
         // together, and before new ones are sent: otherwise later rows could arrive before earlier ones, or twice.
         let released = self.release_rows_of_nodes(|_| true);
+        // A running standalone server is up to date. Any other node may have been paused or cut off.
+        let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
+        let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         let joined = self.cluster_state().replace(peers);
         let waiting = self.announce_released(released);
         self.on_transfer_targets_gone(&[], |_| true);
         self.on_transfer_sources_gone(|_| true);
-        stream::iter(self.directory().all())
+        if let Some(_fence) = fence {
+            self.resync_after_rejoin(joined).await;
+        }
+
+        let mut sessions = self.directory().all();
+        sessions.retain(|session| !session.has_flag(REVOKED));
+        stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
                 match self.publish_again(&session, joined).await {
                     PublishResult::Published => {
@@ -201,6 +211,20 @@ impl Router {
         let router = self.clone();
         self.cluster_state()
             .spawn(async move { router.replay_all(joined).await });
+    }
+
+    /// Retries a resync until it succeeds, or until this node leaves or joins again.
+    async fn resync_after_rejoin(self: &Arc<Self>, joined: u64) {
+        let cx = self.context();
+        while self.cluster_state().is_current(joined) {
+            match self.resync.run(&cx).await {
+                Ok(()) | Err(StorageError::Closed) => return,
+                Err(error) => {
+                    tracing::warn!(target: "router", %error, "could not resync after joining the cluster; retrying in 1 s");
+                    tokio::time::sleep(DATABASE_RETRY_DELAY).await;
+                }
+            }
+        }
     }
 
     /// Replays the logs of all accounts with sessions here. Retries while the database does not answer, until this node

@@ -127,6 +127,8 @@ impl Router {
         if self.directory().insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
         }
+        // A session in transit can escape the resyncs of both nodes.
+        self.resync.request(storage::Changed::Access(account.id));
         match self.cluster_state().peers().replace(&entry, session.entry()).await {
             Ok(()) => {
                 self.announce_takeover(&entry, &session);

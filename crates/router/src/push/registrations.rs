@@ -96,7 +96,7 @@ impl Router {
     }
 
     /// Tells the account's sessions on this node that [`Session::has_push`] may have changed.
-    fn notify_of_push(self: &Arc<Self>, account: &Account) {
+    pub(crate) fn notify_of_push(self: &Arc<Self>, account: &Account) {
         for session in self.directory().sessions(account.jid.as_str()) {
             self.on_push_changed(&session);
         }

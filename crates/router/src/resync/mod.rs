@@ -1,0 +1,183 @@
+//! The resync path, which brings in-memory copies in line with the database.
+//!
+//! **Invariant:** when [`Resync::run`] succeeds, every registered [`Holder`] has handled every journaled change that was
+//! committed before the call. Notifications between nodes only make a change take effect sooner.
+//!
+//! | a copy is stale because | it is repaired by |
+//! |---|---|
+//! | a frame was dropped, or the writer sent none (CLI, clustering off) | the next poll of the [journal](storage::Journal) |
+//! | a commit had an unknown outcome | the same: the journal row commits with the change |
+//! | the node was expelled | a run in [`Router::join`], before the node serves its sessions again |
+//! | a failover lost commits | a run for [`Changed::Everything`] |
+
+mod logins;
+mod profiles;
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use storage::{AccountId, Changed, JournalCursor, Storage, StorageError};
+use tokio::time::sleep;
+
+use crate::{Account, Context, Router, database_timeout::within_timeout};
+
+pub(crate) use logins::{REVOKED, close_predecessors};
+
+/// Interval between polls of the journal, which bounds the delay of a change whose notification was missed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between compactions of the journal.
+const COMPACT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Tells the holders of in-memory copies which of them are stale.
+pub struct Resync {
+    holders: Mutex<Vec<Arc<dyn Holder>>>,
+    /// Work for the next run. Bounded by the number of accounts and rooms.
+    requested: Mutex<HashSet<Changed>>,
+    /// Locked for a whole run, so that no run succeeds while another is still applying earlier changes.
+    cursor: tokio::sync::Mutex<JournalCursor>,
+}
+
+/// A component that keeps copies of database state in memory.
+#[async_trait]
+pub trait Holder: Send + Sync {
+    /// Reloads or discards the stale copies. Must be idempotent, and must not wait for the node to become active.
+    ///
+    /// # Errors
+    /// If the database fails. The next run then passes the same changes again.
+    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError>;
+}
+
+/// The changes that one run handles. Clones are cheap.
+#[derive(Debug, Clone)]
+pub struct Stale(Arc<HashSet<Changed>>);
+
+impl Stale {
+    /// Whether copies of this data must be checked against the database.
+    #[must_use]
+    pub fn includes(&self, data: Changed) -> bool {
+        self.0.contains(&data) || self.0.contains(&Changed::Everything)
+    }
+
+    /// Whether any room is included.
+    #[must_use]
+    pub fn includes_rooms(&self) -> bool {
+        self.0
+            .iter()
+            .any(|data| matches!(data, Changed::Room(_) | Changed::Everything))
+    }
+
+    /// The accounts in memory whose data of this kind is included.
+    #[must_use]
+    pub fn accounts(&self, cx: &Context, kind: fn(AccountId) -> Changed) -> Vec<Arc<Account>> {
+        let mut accounts = cx.router.accounts().all();
+        // A session can hold an account that the cache has dropped or replaced.
+        let sessions = cx.router.directory().all();
+        accounts.extend(sessions.iter().map(|session| session.account.clone()));
+        accounts.retain(|account| !account.is_anonymous && self.includes(kind(account.id)));
+        accounts.sort_unstable_by_key(Arc::as_ptr);
+        accounts.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        accounts
+    }
+}
+
+impl Resync {
+    pub(crate) fn new() -> Self {
+        let holders: Vec<Arc<dyn Holder>> = vec![Arc::new(logins::Logins), Arc::new(profiles::Profiles)];
+        Self {
+            holders: Mutex::new(holders),
+            requested: Mutex::default(),
+            cursor: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Adds a holder. Holders run in the order of registration.
+    pub fn register(&self, holder: Arc<dyn Holder>) {
+        self.holders.lock().push(holder);
+    }
+
+    /// Makes the next run check this data, whether or not the journal lists it.
+    pub fn request(&self, data: Changed) {
+        self.requested.lock().insert(data);
+    }
+
+    /// Reads the journal and passes the changes to every holder.
+    ///
+    /// # Errors
+    /// If the database fails. No change is lost: the next run repeats the work.
+    pub async fn run(&self, cx: &Context) -> Result<(), StorageError> {
+        let mut cursor = self.cursor.lock().await;
+        let journal = cx.storage().journal();
+        let mut changes = within_timeout(journal.read(&mut cursor)).await?;
+        changes.extend(std::mem::take(&mut *self.requested.lock()));
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        let stale = Stale(Arc::new(changes));
+        let holders = self.holders.lock().clone();
+        let mut result = Ok(());
+        for holder in holders {
+            result = result.and(holder.resync(cx, &stale).await);
+        }
+        if result.is_err() {
+            self.requested.lock().extend(stale.0.iter().copied());
+        }
+        result
+    }
+
+    /// Runs a resync every second until the storage is closed.
+    pub async fn follow(cx: Context) {
+        // Compaction writes and can therefore stall, which must not delay the polls.
+        tokio::select! {
+            () = poll(&cx) => {}
+            () = compact(cx.storage()) => {}
+        }
+    }
+}
+
+async fn poll(cx: &Context) {
+    let mut was_failing = false;
+    loop {
+        let result = cx.resync().run(cx).await;
+        match &result {
+            Err(StorageError::Closed) => return,
+            Err(error) if !was_failing => {
+                tracing::warn!(target: "router", %error, "could not resync with the database; retrying every second");
+            }
+            _ => {}
+        }
+        was_failing = result.is_err();
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn compact(storage: &Storage) {
+    loop {
+        sleep(COMPACT_INTERVAL).await;
+        if let Err(error) = storage.journal().compact().await {
+            tracing::debug!(target: "router", %error, "could not compact the change journal; retrying later");
+        }
+    }
+}
+
+impl Context {
+    /// The resync path of this node.
+    #[must_use]
+    pub fn resync(&self) -> &Resync {
+        &self.router.resync
+    }
+}
+
+impl Router {
+    /// Resyncs everything after a database failover has lost commits.
+    pub async fn on_commits_lost(self: &Arc<Self>) {
+        self.resync.request(Changed::Everything);
+        for session in self.directory().all() {
+            // Roster versions may be reused. No roster has this one, so the next push makes clients reload theirs.
+            *session.account.push_lock().await = Some(0);
+        }
+        // After a failure, the next poll repeats the run and logs the error.
+        let _ = self.resync.run(&self.context()).await;
+    }
+}
