@@ -9,7 +9,8 @@ use std::{
 
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait,
+    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Profile, Request, Side, To, Xep,
+    async_trait,
 };
 use storage::ListQuota;
 
@@ -95,6 +96,11 @@ impl Feature for Blocking {
             Side::Sending => filter_sent(flow),
             Side::Receiving => filter_received(flow),
         }
+    }
+
+    async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
+        push_differences(cx, account, before).await;
+        end_directed(cx, account).await;
     }
 
     /// The block list was changed on another node, which has informed the contacts. This node handles what only it
@@ -260,6 +266,20 @@ async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
     let all: BTreeSet<&str> = blocked.addresses().collect();
     if unblocks_all && !all.is_empty() {
         push_to_local(cx, account, &change_push(account, "block", &all));
+    }
+}
+
+/// Pushes the addresses that were blocked or unblocked since `before` to the sessions of this node.
+async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
+    let _pushes = account.push_lock().await;
+    let Some(profile) = account.loaded() else { return };
+    let old = before.blocked();
+    let new = profile.blocked();
+    for (name, list, other) in [("block", &new, &old), ("unblock", &old, &new)] {
+        let addresses: BTreeSet<&str> = list.addresses().filter(|address| !other.has(address)).collect();
+        if !addresses.is_empty() {
+            push_to_local(cx, account, &change_push(account, name, &addresses));
+        }
     }
 }
 

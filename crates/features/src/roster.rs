@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
-    Account, Answer, Contacts, Context, Feature, Features, IqPayload, Request, Session, Share, To, Xep, async_trait,
+    Account, Answer, Contacts, Context, Feature, Features, IqPayload, Profile, Request, Session, Share, To, Xep,
+    async_trait,
 };
 use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 
 use crate::{
     LiveSettings, RosterSettings,
-    contact::{State, check_roster_limit, end_subscriptions, push, push_order, roster_quota},
+    contact::{State, audience, check_roster_limit, end_subscriptions, push, push_order, roster_quota},
     errors,
 };
 
@@ -72,6 +73,11 @@ impl Feature for Roster {
 
     fn stream_feature(&self, _all: &Features, _host: &str) -> Option<Element> {
         Some(Element::new("ver", ns::ROSTER_VERSIONING))
+    }
+
+    async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
+        push_order::push_differences(cx, account, before).await;
+        audience::update_watchers(cx, account, before).await;
     }
 
     /// The roster was changed on another node.

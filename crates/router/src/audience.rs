@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use protocol::Jid;
 
-use crate::{Account, Contacts, Context, SharingIndex};
+use crate::{Account, Contacts, Context, Profile, SharingIndex};
 
 impl Context {
     /// Accounts that see this account's presence: subscribed contacts, and accounts whose rosters show it by a shared
@@ -12,7 +12,7 @@ impl Context {
     #[must_use]
     pub fn watchers(&self, account: &Account) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
-        self.audience(account, Contacts::may_see, by_shared_groups)
+        self.audience(account, account.loaded(), Contacts::may_see, by_shared_groups)
     }
 
     /// Accounts whose presence this account sees: contacts that it is subscribed to, and contacts from shared groups.
@@ -20,16 +20,17 @@ impl Context {
     #[must_use]
     pub fn watched(&self, account: &Account) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watched(index, &account.jid);
-        self.audience(account, Contacts::sees, by_shared_groups)
+        self.audience(account, account.loaded(), Contacts::sees, by_shared_groups)
     }
 
     fn audience(
         &self,
         account: &Account,
+        profile: Option<&Profile>,
         is_included: impl Fn(&Contacts, &str) -> bool,
         by_shared_groups: impl Fn(&SharingIndex) -> Vec<Jid>,
     ) -> HashSet<Jid> {
-        let Some(profile) = account.loaded() else {
+        let Some(profile) = profile else {
             return HashSet::new();
         };
         let (contacts, blocked) = (profile.contacts(), profile.blocked());
@@ -41,5 +42,12 @@ impl Context {
         }
         audience.retain(|jid| !blocked.matches(jid));
         audience
+    }
+
+    /// Like [`Self::watchers`], according to an earlier profile of the account.
+    #[must_use]
+    pub fn watchers_by(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
+        let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
+        self.audience(account, Some(profile), Contacts::may_see, by_shared_groups)
     }
 }

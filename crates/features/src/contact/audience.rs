@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use protocol::{Jid, PresenceType, Stanza};
-use router::{Account, Context, Delivery, Session};
+use router::{Account, Context, Delivery, Profile, Session};
 
 use crate::VcardAudience;
 
@@ -97,6 +97,21 @@ pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
     for entry in cx.remote_sessions(&account.jid) {
         if entry.priority.is_some() {
             cx.send(unavailable(&entry.jid).to(to.clone())).await;
+        }
+    }
+}
+
+/// Hides this node's sessions from contacts who have lost access to the account's presence since `before`, and shows them
+/// to those who have gained it (RFC 6121 §3.1.5, §3.2.2; XEP-0191 §3.3).
+pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Profile) {
+    let old = cx.watchers_by(account, before);
+    let new = cx.watchers(account);
+    let hidden: Vec<Jid> = old.difference(&new).cloned().collect();
+    let shown: Vec<Jid> = new.difference(&old).cloned().collect();
+    for session in available(cx, &account.jid) {
+        if let Some(presence) = session.shown_presence() {
+            cx.broadcast_presence(&unavailable(&session.jid), hidden.clone()).await;
+            cx.broadcast_presence(&presence, shown.clone()).await;
         }
     }
 }

@@ -5,9 +5,9 @@
 //! others have changed, and notices of two nodes can arrive in any order. If a version is missing, all changes up to the
 //! new one are read from the database. A notice that comes later is ignored.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use protocol::{Child, Element, Jid, Stanza, ns};
+use protocol::{Child, Element, Jid, Stanza, StreamCondition, StreamError, ns};
 use router::{Account, Context, Profile, PushLock, Session};
 use storage::{ListQuota, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, StorageError};
 
@@ -102,6 +102,34 @@ pub(crate) async fn push_announced(cx: &Context, account: &Account, notice: &Sta
     let mut pushed = account.push_lock().await;
     let item = query.elements().next().map(|item| current_item(account, item, version));
     push_in_order(cx, account, &mut pushed, version, item).await;
+}
+
+/// Pushes the items that differ from `before`. Versions cannot describe a lost commit, so the pushes carry
+/// [`PARTIAL_VERSION`].
+pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
+    let _pushes = account.push_lock().await;
+    let Some(profile) = account.loaded() else { return };
+    let old = before.contacts();
+    let new = profile.contacts();
+    let jids: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(jid, _)| jid.as_str()).collect();
+    let mut items = Vec::new();
+    for jid in jids {
+        let item = item_or_removal(account, jid, new.get(jid).map(Arc::as_ref));
+        if item != item_or_removal(account, jid, old.get(jid).map(Arc::as_ref)) {
+            items.push(item);
+        }
+    }
+
+    if items.len() > MISSING_MAX {
+        for session in interested(cx, account) {
+            let text = "the roster has changed a lot; log in again to load it";
+            session.close(StreamError::with_text(StreamCondition::Reset, text));
+        }
+        return;
+    }
+    for item in items {
+        push_text_version(cx, account, Some(item), PARTIAL_VERSION);
+    }
 }
 
 /// The announced item as this node knows it, because shared groups may have changed here meanwhile.
