@@ -459,8 +459,11 @@ impl Feature for Pubsub {
     }
 
     async fn settings_changed(&self, cx: &Context) {
-        self.connecting
-            .call_once(|| cx.connect(Arc::new(Writer(self.engine.clone()))));
+        self.connecting.call_once(|| {
+            cx.connect(Arc::new(Writer(self.engine.clone())));
+            cx.resync()
+                .register(Arc::new(legacy::AvatarResync(self.engine.clone())));
+        });
         service::register(&self.engine, cx, &mut self.services.lock());
     }
 }

@@ -10,7 +10,8 @@ use protocol::{
         pubsub::{AccessModel, Event, NodeConfig},
     },
 };
-use router::{Account, Context};
+use router::{Account, Context, Holder, Stale, async_trait};
+use storage::{Changed, StorageError};
 
 use super::{card, find, has_expired, itself, last_payload, publish};
 use crate::{call::Call, engine::Engine, notification::Done, owner::Owner, rights::Action};
@@ -114,17 +115,51 @@ pub(crate) async fn on_notification(engine: &Engine, cx: &Context, account: &Arc
         return;
     }
     // The notification may be about an old item that was removed. Only the newest one counts.
+    reload(engine, cx, account).await;
+}
+
+/// Resyncs [`Avatars`]. Nodes, items, subscriptions and affiliations are not cached.
+pub(crate) struct AvatarResync(pub(crate) Arc<Engine>);
+
+#[async_trait]
+impl Holder for AvatarResync {
+    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+        let mut accounts = stale.accounts(cx, Changed::Vcard);
+        accounts.retain(|account| !cx.sessions(&account.jid).is_empty());
+        if accounts.is_empty() {
+            return Ok(());
+        }
+
+        let engine = Arc::clone(&self.0);
+        let cx = cx.clone();
+        // An avatar hash grants no access, so the resync does not wait for it.
+        tokio::spawn(async move {
+            for account in accounts {
+                cx.until_active().await;
+                let _lock = engine.lock(&Owner::account(&account)).await;
+                reload(&engine, &cx, &account).await;
+            }
+        });
+        Ok(())
+    }
+}
+
+/// Reloads the account's avatar hash and announces it if it has changed. After a failure, the next resync retries.
+async fn reload(engine: &Engine, cx: &Context, account: &Arc<Account>) {
+    if try_reload(engine, cx, account).await.is_err() {
+        cx.resync().request(Changed::Vcard(account.id));
+    }
+}
+
+async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Result<(), StanzaError> {
     let owner = Owner::account(account);
-    let Ok(call) = engine.call(cx, &owner, itself(account), None).await else {
-        return;
-    };
-    let Ok(metadata) = last_payload(&call, ns::AVATAR_METADATA).await else {
-        return;
-    };
+    let call = engine.call(cx, &owner, itself(account), None).await?;
+    let metadata = last_payload(&call, ns::AVATAR_METADATA).await?;
     let id = metadata.as_ref().and_then(avatar::id_in);
     for presence in changed(engine, &call, id).await {
         cx.send(presence).await;
     }
+    Ok(())
 }
 
 /// Sends the presence of the account's clients on this node again, with the new id. Returns it for the account's own

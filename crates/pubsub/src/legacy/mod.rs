@@ -27,7 +27,7 @@ use protocol::{
 use router::{Account, Context};
 use storage::{ItemStart, SessionData};
 
-pub(crate) use avatar::{Avatars, on_notification};
+pub(crate) use avatar::{AvatarResync, Avatars, on_notification};
 pub(crate) use bookmarks::last_item as last_bookmarks;
 
 use crate::{
