@@ -129,6 +129,7 @@ impl FanOut<'_> {
             .iter()
             .flat_map(|occupant| self.session_records(occupant, node));
         Record {
+            room: None,
             sessions: sessions.map(|session| (session.jid.clone(), session)).collect(),
             visible: visible
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))

@@ -20,6 +20,8 @@ const NICKS_PER_PART: usize = 500;
 /// Knowledge of one node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record {
+    /// ID of the room that the sessions have entered.
+    pub(crate) room: Option<i64>,
     /// Sessions on the node.
     pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
     /// Everybody whom the occupants on the node see, with the version of the presence.
@@ -42,6 +44,7 @@ impl Record {
             *self = Self::default();
             return;
         }
+        self.room = new.room.or(self.room);
         for nick in &new.vanished {
             self.visible.remove(nick);
         }
@@ -69,6 +72,7 @@ impl Record {
             ..Knowledge::default()
         });
         let last = Knowledge {
+            room: self.room,
             messages: self.messages.iter().copied().collect(),
             last_sequence: self.last_sequence,
             ..Knowledge::default()

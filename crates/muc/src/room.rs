@@ -13,6 +13,7 @@
 //! | messages in memory | `memory` |
 //! | groups whose members have an affiliation | `groups` |
 //! | users on the block list of the server | `blocked` |
+//! | comparing the room with the database | `resync` |
 //! | taking over from another node, and lost nodes | `takeover` |
 //! | remote and sleeping occupants, who stay when nodes end | `staying` |
 //! | temporary rooms that wait for their occupants to reconnect | `grace` |
@@ -24,6 +25,7 @@ mod groups;
 mod memory;
 mod pending;
 mod requests;
+mod resync;
 mod staying;
 mod takeover;
 
@@ -64,6 +66,7 @@ use staying::Missed;
 use takeover::Takeover;
 
 pub(crate) use requests::no_such_room;
+pub(crate) use resync::RoomResync;
 
 /// Interval for everything that happens without a stanza.
 const TICK: Duration = Duration::from_secs(1);
@@ -99,6 +102,7 @@ pub(crate) struct Room {
     shared: Arc<Shared>,
     claim: Box<dyn RoomClaim>,
     events: Events<RoomEvent>,
+    resyncs: resync::Notices,
     state: RoomState,
     /// `None` while the room does not exist.
     number: Option<RoomNumber>,
@@ -162,6 +166,7 @@ impl Room {
             shared: Arc::clone(shared),
             claim,
             events,
+            resyncs: shared.resync.subscribe(),
             state: RoomState::new(address.clone(), Config::default(), Affiliations::default()),
             number: None,
             takeover: None,
@@ -203,6 +208,13 @@ impl Room {
             tokio::select! {
                 biased;
                 () = self.claim.lost() => {}
+                notice = self.resyncs.recv() => {
+                    let work = self.cx.begin_work();
+                    Box::pin(self.on_resync(notice)).await;
+                    if self.is_stopped {
+                        return Box::pin(self.end(Some(work))).await;
+                    }
+                }
                 () = sleep_until(self.next_tick) => {
                     self.next_tick = Instant::now() + TICK;
                     Box::pin(self.tick()).await;

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock,
+        Arc, Once, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -35,6 +35,7 @@ use crate::{
     queues::{self, Queue},
     rates::Rates,
     relays::{RelayEvent, Relays},
+    room::RoomResync,
     settings::LiveSettings,
     standing::counts_by_domain,
     unloaded,
@@ -72,6 +73,7 @@ pub struct Rooms(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
+    resync_registration: Once,
     /// Domains of the rooms, with their services.
     domains: Mutex<BTreeMap<String, (Served, Registration)>>,
 }
@@ -94,6 +96,7 @@ pub(crate) struct Shared {
     pub(crate) process: u64,
     pub(crate) archive: OnceLock<Arc<dyn RoomArchive>>,
     pub(crate) relays: Relays,
+    pub(crate) resync: Arc<RoomResync>,
     /// Stanzas that wait for any room.
     queue: Queue,
     pub(crate) rates: Rates,
@@ -141,6 +144,7 @@ impl Rooms {
             process: u64::from_be_bytes(secure_random::bytes()),
             archive: OnceLock::new(),
             relays: Relays::default(),
+            resync: Arc::default(),
             queue: Queue::of_node(),
             rates: Rates::default(),
             loading: Budget::new(&LOADING, LOADING_MAX, LOADING_SHARE),
@@ -156,6 +160,7 @@ impl Rooms {
         });
         Ok(Self(Arc::new(Inner {
             shared,
+            resync_registration: Once::new(),
             domains: Mutex::default(),
         })))
     }
@@ -168,6 +173,9 @@ impl Rooms {
     /// Takes the domains of the rooms of all hosts, and releases others. Call it again when hosts or settings change.
     pub fn serve(&self, router: &Arc<Router>) {
         let (cx, shared) = (router.context(), &self.0.shared);
+        self.0
+            .resync_registration
+            .call_once(|| cx.resync().register(shared.resync.clone()));
         let settings = shared.settings.load_full();
         let hosts = router.hosts().list();
         let served = |host: &String, config| Served {

@@ -112,6 +112,8 @@ pub(crate) struct Delivery {
 /// Knowledge of a node about a room, or the changes of it. A new owner collects it from all nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Knowledge {
+    /// ID of the room, which tells it from earlier rooms with the same name.
+    pub(crate) room: Option<i64>,
     /// Sessions on this node, with everything that a new owner needs.
     pub(crate) sessions: Vec<SessionRecord>,
     /// Sessions that have left.
@@ -265,6 +267,7 @@ mod tests {
         let update = Update {
             is_new: true,
             knowledge: Knowledge {
+                room: Some(3),
                 sessions: vec![session],
                 left: vec![room.clone()],
                 visible: vec![("thirdwitch".into(), 7)],

@@ -141,13 +141,16 @@ impl Room {
     }
 
     /// Sends updates to a node. If it is too far behind, it has to report before it gets more.
-    pub(super) fn send_updates(&mut self, node: u64, updates: Vec<Update>) {
+    pub(super) fn send_updates(&mut self, node: u64, mut updates: Vec<Update>) {
         if self.has_lost_claim {
             return;
         }
         if node != self.cx.node() && !self.cx.nodes().contains(&node) {
             let deliveries = updates.iter().flat_map(|update| &update.deliveries);
             self.missed.add_unsent(node, deliveries.cloned());
+        }
+        for update in &mut updates {
+            update.knowledge.room = self.number.map(RoomNumber::get);
         }
         let was_behind = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();

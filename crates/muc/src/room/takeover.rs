@@ -93,8 +93,10 @@ impl Room {
         self.restore_messages().await;
         let older = self.read_missed(&Vec::from_iter(takeover.records.values())).await;
         // Occupants of a room that is no longer in the database learn that they are out of it.
-        let exists = self.number.is_some();
-        for (node, record) in takeover.records.iter().filter(|(node, _)| exists && is_alive(node)) {
+        for (node, record) in &takeover.records {
+            if !is_alive(node) || !self.is_described_by(record) {
+                continue;
+            }
             add_occupants(&mut self.state, *node, record, &self.shared.key);
             // Sequence numbers must grow, although the clock of the last owner may have been ahead of this one.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
@@ -132,7 +134,10 @@ impl Room {
         self.restore_messages().await;
         let older = self.read_missed(&[&record]).await;
         // A node that has not reported before was declared dead and has come back, so its occupants were removed.
-        if !self.last_requests.contains_key(&node) && !self.lagging_nodes.contains(&node) {
+        if self.is_described_by(&record)
+            && !self.last_requests.contains_key(&node)
+            && !self.lagging_nodes.contains(&node)
+        {
             let before = self.state.clone();
             add_occupants(&mut self.state, node, &record, &self.shared.key);
             for session in record.sessions.keys().filter(|jid| self.lasting.end_waiting(jid)) {
@@ -142,6 +147,11 @@ impl Room {
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
         self.synchronize(node, &record, &older);
+    }
+
+    /// Whether a record is about this room. Occupants of a destroyed or lost room must not end up in its namesake.
+    fn is_described_by(&self, record: &Record) -> bool {
+        self.number.is_some_and(|number| record.room == Some(number.get()))
     }
 
     /// Sends a node everything that its occupants have not seen, and what it has to know.

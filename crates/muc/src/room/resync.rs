@@ -1,0 +1,106 @@
+//! Compares running rooms with the database.
+//!
+//! A room that differs stops its task. The next owner loads the stored state, and its takeover removes the occupants who
+//! may not stay: banned users, or everybody if the room is gone or its name belongs to another room.
+
+use std::sync::Arc;
+
+use router::{Context, Holder, Stale, WorkGuard, async_trait};
+use storage::{Changed, RoomNumber, StorageError};
+use tokio::sync::broadcast::{self, error::RecvError};
+
+use super::Room;
+use crate::{hats::Hats, persist, state::RoomState};
+
+/// Number of resyncs that a busy room can fall behind. Beyond that, it assumes that it is stale.
+const BACKLOG_MAX: usize = 8;
+
+/// Passes each resync on to the rooms that this node runs.
+pub(crate) struct RoomResync(broadcast::Sender<Arc<Notice>>);
+
+pub(super) struct Notice {
+    stale: Stale,
+    _work: WorkGuard,
+}
+
+pub(super) type Notices = broadcast::Receiver<Arc<Notice>>;
+
+impl RoomResync {
+    pub(super) fn subscribe(&self) -> Notices {
+        self.0.subscribe()
+    }
+}
+
+impl Default for RoomResync {
+    fn default() -> Self {
+        Self(broadcast::Sender::new(BACKLOG_MAX))
+    }
+}
+
+#[async_trait]
+impl Holder for RoomResync {
+    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+        if stale.includes_rooms() {
+            // Fails only if no room is running. A room handles the notice before its next stanza.
+            let _ = self.0.send(Arc::new(Notice {
+                stale: stale.clone(),
+                _work: cx.begin_work(),
+            }));
+        }
+        Ok(())
+    }
+}
+
+impl Room {
+    pub(super) async fn on_resync(&mut self, notice: Result<Arc<Notice>, RecvError>) {
+        let Some(number) = self.number else { return };
+        if notice
+            .as_ref()
+            .is_ok_and(|notice| !notice.stale.includes(Changed::Room(number)))
+        {
+            return;
+        }
+        self.settle().await;
+        if let Err(error) = self.stop_if_stale(number).await {
+            tracing::warn!(target: "muc", room = %self.state.address, %error, "could not resync a room; retrying");
+            self.cx.resync().request(Changed::Room(number));
+        }
+    }
+
+    async fn stop_if_stale(&mut self, number: RoomNumber) -> Result<(), StorageError> {
+        let storage = self.cx.storage().clone();
+        let shared = Arc::clone(&self.shared);
+        let Some(service) = shared.service_at(&self.cx, self.state.address.domain()) else {
+            return Ok(());
+        };
+        let _permit = shared.loading.take(self.state.address.to_string(), 1).await;
+        let stored = persist::load_without_messages(&storage, service, &self.state.address).await?;
+
+        if let Some(mut stored) = stored.filter(|room| room.number == number && room.destroyed.is_none()) {
+            let hats = storage.rooms().hats(number).await?;
+            Arc::make_mut(&mut stored.state.config).hats = Hats::from_rows(hats);
+            if agrees_with(&self.state, &stored.state) {
+                return Ok(());
+            }
+            if stored.state.is_locked && !self.state.is_locked {
+                // The initial configuration was lost. A room that may have been private must not open with the defaults.
+                storage.rooms().destroy(number, false, None).await?;
+            } else {
+                self.flush_occupants().await;
+            }
+        }
+        tracing::info!(target: "muc", room = %self.state.address, "a room differs from the database; reloading it");
+        self.is_stopped = true;
+        Ok(())
+    }
+}
+
+fn agrees_with(running: &RoomState, stored: &RoomState) -> bool {
+    let (changed, removed) = running.affiliations.changes_since(&stored.affiliations);
+    let (with_other_hats, _) = running.config.hats.changes_since(&stored.config.hats);
+    changed.is_empty()
+        && removed.is_empty()
+        && with_other_hats.is_empty()
+        && running.is_locked == stored.is_locked
+        && running.config.to_stored() == stored.config.to_stored()
+}
