@@ -233,7 +233,8 @@ impl Fleet {
         self.run_with_input(number, arguments, "")
     }
 
-    fn run_with_input(&self, number: usize, arguments: &[&str], input: &str) -> Result<String> {
+    /// Like [`Self::run`], with this standard input.
+    pub(crate) fn run_with_input(&self, number: usize, arguments: &[&str], input: &str) -> Result<String> {
         let home = self.nodes[number - 1].home()?;
         block_in_place(|| home.hearth(arguments, input))
     }

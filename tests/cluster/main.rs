@@ -50,6 +50,7 @@ mod person;
 mod power_loss;
 mod race;
 mod resume;
+mod revocation;
 mod rolling;
 mod room_acts;
 mod room_views;

@@ -16,6 +16,7 @@ mod ping;
 mod push;
 mod registration;
 mod resume_elsewhere;
+mod resync;
 mod sasl2;
 mod scram;
 mod server_loss;

@@ -20,7 +20,7 @@ use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings}
 use web::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 
 /// Opens a listener for web clients of this server, without TLS.
-fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Arc<Bosh>) {
+pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Arc<Bosh>) {
     let limiter = ConnectionLimiter::new(ConnectionLimits::default());
     let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
     let listener = Listener::bind(address, ListenerSettings::default(), limiter.clone()).expect("a free port");
@@ -58,7 +58,7 @@ impl Way {
 }
 
 /// Logs in on a new connection and binds a resource.
-async fn log_in(mut wire: Wire, account: &Jid) -> Client {
+pub(crate) async fn log_in(mut wire: Wire, account: &Jid) -> Client {
     wire.open(HOST).await;
     let unbound = authenticate(wire, account, PASSWORD).await;
     let unbound = unbound.expect("the password is right");

@@ -14,6 +14,7 @@ mod order;
 mod other_servers;
 mod push;
 mod rejoin;
+mod resync;
 mod server_requests;
 mod services;
 mod shared_rosters;

@@ -26,6 +26,7 @@ mod presence_ids;
 mod private_messages;
 mod queries;
 mod registration;
+mod resync;
 mod retraction;
 mod server_administrators;
 mod strangers;

@@ -42,6 +42,7 @@ mod held;
 mod host_ends;
 mod integrations;
 mod invitations;
+mod journal;
 mod locks;
 mod log;
 mod logins;
