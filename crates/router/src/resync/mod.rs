@@ -8,7 +8,7 @@
 //! | a frame was dropped, or the writer sent none (CLI, clustering off) | the next poll of the [journal](storage::Journal) |
 //! | a commit had an unknown outcome | the same: the journal row commits with the change |
 //! | the node was expelled | a run in [`Router::join`], before the node serves its sessions again |
-//! | a failover lost commits | a run for [`Changed::Everything`] |
+//! | a failover lost commits | a run for [`Changed::Everything`], which follows every database failover or restart |
 
 mod logins;
 mod profiles;
