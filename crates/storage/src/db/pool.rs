@@ -359,7 +359,11 @@ impl Pooled {
         let ending = async {
             match state {
                 // SQLite reports an error if the transaction has ended by itself.
-                State::InTransaction => connection.optional_script("ROLLBACK").await,
+                State::InTransaction if matches!(connection, Connection::Sqlite(_)) => {
+                    connection.optional_script("ROLLBACK").await
+                }
+                // An error may belong to a cancelled statement, in which case the driver has not sent the rollback.
+                State::InTransaction => connection.script("ROLLBACK").await,
                 _ => connection.ping().await,
             }
         };
