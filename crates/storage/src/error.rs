@@ -241,7 +241,7 @@ fn classify(code: &str, mysql_number: Option<u16>) -> ErrorClass {
 fn classify_mysql(number: u16) -> ErrorClass {
     match number {
         // Too many connections, shutdown, disk full, lock timeout, deadlock, read-only, query killed, connection lost.
-        // Galera: not in the cluster (1047), commit interrupted (1180).
+        // Galera: not in the cluster (1047), commit interrupted (1180). MySQL: `wait_timeout` expired (4031).
         1021
         | 1040
         | 1047
@@ -262,7 +262,8 @@ fn classify_mysql(number: u16) -> ErrorClass {
         | 1927
         | 2006
         | 2013
-        | 3169 => ErrorClass::Unavailable,
+        | 3169
+        | 4031 => ErrorClass::Unavailable,
         1034 | 1035 | 1194 | 1712 => ErrorClass::Corrupt,
         1049 => ErrorClass::NoDatabase,
         _ => ErrorClass::Other,
@@ -273,6 +274,8 @@ fn classify_sqlstate(code: &str) -> ErrorClass {
     match code {
         // Read-only standby; serialization failure; deadlock; lock not available; I/O error.
         "25006" | "40001" | "40P01" | "55P03" | "58030" => ErrorClass::Unavailable,
+        // The server ended the session because its transaction was idle or open for too long.
+        "25P03" | "25P04" => ErrorClass::Unavailable,
         "XX001" | "XX002" => ErrorClass::Corrupt,
         "3D000" => ErrorClass::NoDatabase,
         // Connection exceptions, insufficient resources, operator intervention.

@@ -32,7 +32,7 @@ impl Backups {
         let mut tables = columns::of_version(migrate::newest_version()).await?;
         tables.retain(|table| ACCOUNT_TABLES.contains(&table.table.name));
         let mut source = LongTransaction::begin(&extract.db, &extract.options, Access::Read).await?;
-        let mut target = LongTransaction::begin(&self.db, &self.options, Access::Write).await?;
+        let mut target = LongTransaction::on_pool(&self.db, Access::Write).await?;
         let date = "UPDATE accounts SET created_at = ?, last_login = ?, last_logout = ? WHERE id = ?";
         target
             .execute(

@@ -1,14 +1,36 @@
-//! One connection to any of the three databases. Nothing here has a timeout.
+//! One connection to any of the three databases. Nothing here has a client-side timeout.
+//!
+//! **Invariant:** the database server ends a session that holds locks once its client has been silent for five seconds.
+//! Otherwise a node that hangs or loses power would block the others. Only backups and full restores get longer.
+//!
+//! MySQL has no timeout for idle transactions, so beginning one shortens the session's `wait_timeout` and ending it
+//! restores the default, without extra round trips. That needs no privileges, and also covers the migration lock, which
+//! outlives the implicit commits of DDL.
 
 use sqlx::{Connection as _, Executor as _, MySqlConnection, PgConnection, SqliteConnection};
 
 use super::{Row, Sql, Value, bind_all};
 
-/// Time without a statement after which the database rolls back a transaction and releases its locks, in seconds.
-/// Otherwise a node that loses power or hangs in the middle of a transaction could block the others for a long time.
-macro_rules! idle_transaction_secs {
+/// Makes the database end the session if the client stops sending statements or reading results.
+macro_rules! limit_silence {
+    (postgres, $scope:literal) => {
+        concat!(
+            "SET ",
+            $scope,
+            " idle_in_transaction_session_timeout = '5s'; SET ",
+            $scope,
+            " tcp_user_timeout = '5s'"
+        )
+    };
+    (mysql) => {
+        "SET SESSION wait_timeout = 5, net_read_timeout = 5, net_write_timeout = 5"
+    };
+}
+
+/// Restores MySQL's default timeouts.
+macro_rules! allow_silence {
     () => {
-        5
+        "SET SESSION wait_timeout = 28800, net_read_timeout = 30, net_write_timeout = 60"
     };
 }
 
@@ -101,12 +123,7 @@ impl Connection {
                 // Otherwise a statement that waits for a lock keeps its connection after we have closed it.
                 self.optional_script("SET client_connection_check_interval = '500ms'")
                     .await?;
-                self.script(concat!(
-                    "SET idle_in_transaction_session_timeout = '",
-                    idle_transaction_secs!(),
-                    "s'"
-                ))
-                .await
+                self.script(limit_silence!(postgres, "SESSION")).await
             }
             Self::Mysql(_) => {
                 // As in PostgreSQL. REPEATABLE READ would lock gaps and read old data.
@@ -114,12 +131,13 @@ impl Connection {
                     .await?;
                 // Galera: a read sees all that was committed before it, also on other members.
                 self.optional_script("SET SESSION wsrep_sync_wait = 3").await?;
-                // MariaDB has it, MySQL does not.
-                self.optional_script(concat!(
-                    "SET SESSION idle_transaction_timeout = ",
-                    idle_transaction_secs!()
-                ))
-                .await
+                // In MariaDB, these would take precedence over `wait_timeout`.
+                self.optional_script(
+                    "SET SESSION idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, \
+                     idle_write_transaction_timeout = 0",
+                )
+                .await?;
+                self.script(allow_silence!()).await
             }
         }
     }
@@ -138,14 +156,43 @@ impl Connection {
         match self {
             // IMMEDIATE waits for the write lock now; otherwise the first write could fail.
             Self::Sqlite(_) => "BEGIN IMMEDIATE",
-            Self::Postgres { has_pooler: true, .. } => {
-                concat!(
-                    "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '",
-                    idle_transaction_secs!(),
-                    "s'"
-                )
-            }
-            Self::Postgres { .. } | Self::Mysql(_) => "BEGIN",
+            Self::Postgres { has_pooler: true, .. } => concat!("BEGIN; ", limit_silence!(postgres, "LOCAL")),
+            Self::Postgres { .. } => "BEGIN",
+            Self::Mysql(_) => concat!(limit_silence!(mysql), "; BEGIN"),
+        }
+    }
+
+    /// The script that starts a transaction which reads a consistent snapshot.
+    pub(super) fn begin_snapshot_script(&self) -> &'static str {
+        match self {
+            Self::Sqlite(_) => "BEGIN",
+            Self::Postgres { .. } => concat!(
+                "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; ",
+                limit_silence!(postgres, "LOCAL")
+            ),
+            Self::Mysql(_) => concat!(
+                limit_silence!(mysql),
+                "; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT"
+            ),
+        }
+    }
+
+    /// The script that commits a transaction.
+    pub(super) fn commit_script(&self) -> &'static str {
+        match self {
+            Self::Sqlite(_) | Self::Postgres { .. } => "COMMIT",
+            Self::Mysql(_) => concat!("COMMIT; ", allow_silence!()),
+        }
+    }
+
+    /// Rolls back the transaction. After an error the connection must be discarded: the error may belong to a cancelled
+    /// statement, in which case the driver has not sent the rollback.
+    pub(super) async fn roll_back(&mut self) -> Result<(), sqlx::Error> {
+        match self {
+            // SQLite reports an error if the transaction has ended by itself.
+            Self::Sqlite(_) => self.optional_script("ROLLBACK").await,
+            Self::Postgres { .. } => self.script("ROLLBACK").await,
+            Self::Mysql(_) => self.script(concat!("ROLLBACK; ", allow_silence!())).await,
         }
     }
 

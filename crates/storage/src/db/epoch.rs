@@ -161,7 +161,7 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Reco
         connection.query(Sql::from(RECORD), values, Wanted::Count).await?;
     }
 
-    connection.script("COMMIT").await?;
+    connection.script(connection.commit_script()).await?;
     Ok(recorded)
 }
 

@@ -18,7 +18,7 @@ pub(crate) enum Access {
     Write,
 }
 
-/// A transaction without timeouts. If it is dropped without [`LongTransaction::commit`], it is rolled back.
+/// A transaction without statement timeouts. If it is dropped without [`LongTransaction::commit`], it is rolled back.
 pub(crate) struct LongTransaction {
     connection: Pooled,
     /// The pool of its own connection to SQLite, if it has one.
@@ -26,47 +26,42 @@ pub(crate) struct LongTransaction {
 }
 
 impl LongTransaction {
-    /// Starts a transaction that the database does not end while it waits. With SQLite it has a connection of its own,
-    /// so that other work does not wait.
+    /// Starts a transaction that may pause for up to an hour, so it must lock nothing that running nodes need. With
+    /// SQLite it has a connection of its own, so that other work does not wait.
     pub(crate) async fn begin(db: &Db, options: &Options, access: Access) -> Result<Self, StorageError> {
-        const POSTGRES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL statement_timeout = 0";
-        // The level of a consistent snapshot, and a long timeout for rows that this program does not read yet.
-        const MYSQL: &str =
-            "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET SESSION net_write_timeout = 3600";
+        const POSTGRES: &str = "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'; \
+                                SET LOCAL statement_timeout = 0";
+        const MYSQL: &str = "SET SESSION wait_timeout = 3600, net_read_timeout = 3600, net_write_timeout = 3600";
         let own = db.own_sqlite_pool(options);
-        let mut pooled = own.as_ref().unwrap_or(&db.pool).acquire().await?;
-        if db.kind() == DatabaseKind::Mysql {
-            pooled.use_once();
-            let connection = pooled.connection();
-            connection.script(MYSQL).await?;
-            connection
-                .optional_script("SET SESSION idle_transaction_timeout = 0")
-                .await?;
-            // MySQL caches the statistics of tables, which have the last ids. MariaDB does not.
-            connection
-                .optional_script("SET SESSION information_schema_stats_expiry = 0")
-                .await?;
-        }
-        let mut tx = Self::on(pooled, db.kind(), access).await?;
+        let mut tx = Self::on(own.as_ref().unwrap_or(&db.pool), access).await?;
         tx.own = own;
-        if db.kind() == DatabaseKind::Postgres {
-            tx.execute_script(POSTGRES).await?;
+
+        match db.kind() {
+            DatabaseKind::Sqlite => {}
+            DatabaseKind::Postgres => tx.execute_script(POSTGRES).await?,
+            DatabaseKind::Mysql => {
+                tx.connection.use_once();
+                let connection = tx.connection.connection();
+                connection.script(MYSQL).await?;
+                // MySQL caches the statistics of tables, which have the last ids. MariaDB does not.
+                connection
+                    .optional_script("SET SESSION information_schema_stats_expiry = 0")
+                    .await?;
+            }
         }
         Ok(tx)
     }
 
-    /// Starts a transaction for the time before other work uses the database. The database ends it if this process stands
-    /// still between two statements.
+    /// Starts a transaction that the database ends, like any other, if this process hangs between two statements.
     pub(crate) async fn on_pool(db: &Db, access: Access) -> Result<Self, StorageError> {
-        Self::on(db.pool.acquire().await?, db.kind(), access).await
+        Self::on(&db.pool, access).await
     }
 
-    async fn on(mut connection: Pooled, kind: DatabaseKind, access: Access) -> Result<Self, StorageError> {
-        let script = match (kind, access) {
-            (_, Access::Write) => connection.connection().begin_script(),
-            (DatabaseKind::Sqlite, Access::Read) => "BEGIN",
-            (DatabaseKind::Postgres, Access::Read) => "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY",
-            (DatabaseKind::Mysql, Access::Read) => "START TRANSACTION WITH CONSISTENT SNAPSHOT",
+    async fn on(pool: &Pool, access: Access) -> Result<Self, StorageError> {
+        let mut connection = pool.acquire().await?;
+        let script = match access {
+            Access::Read => connection.connection().begin_snapshot_script(),
+            Access::Write => connection.connection().begin_script(),
         };
         connection.begin(script).await?;
         Ok(Self { connection, own: None })
@@ -118,7 +113,8 @@ impl LongTransaction {
 
     /// Commits the transaction, and closes a connection of its own.
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
-        self.execute_script("COMMIT").await?;
+        let script = self.connection.connection().commit_script();
+        self.execute_script(script).await?;
         self.connection.set_committed();
         drop(self.connection);
         if let Some(own) = self.own {

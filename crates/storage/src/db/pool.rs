@@ -324,7 +324,8 @@ impl Pooled {
 
     /// Commits the transaction, with a timeout.
     pub(super) async fn commit(&mut self) -> Result<(), StorageError> {
-        self.script("COMMIT").await?;
+        let script = self.slot().connection.commit_script();
+        self.script(script).await?;
         self.set_committed();
         Ok(())
     }
@@ -358,12 +359,7 @@ impl Pooled {
         let (state, connection) = (slot.state, &mut slot.connection);
         let ending = async {
             match state {
-                // SQLite reports an error if the transaction has ended by itself.
-                State::InTransaction if matches!(connection, Connection::Sqlite(_)) => {
-                    connection.optional_script("ROLLBACK").await
-                }
-                // An error may belong to a cancelled statement, in which case the driver has not sent the rollback.
-                State::InTransaction => connection.script("ROLLBACK").await,
+                State::InTransaction => connection.roll_back().await,
                 _ => connection.ping().await,
             }
         };
