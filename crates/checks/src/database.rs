@@ -81,6 +81,11 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
             why.text(),
             text!("see the chapter on upgrades in the manual"),
         )),
+        Ok(Err(StorageError::Unsupported(why))) => only(Finding::error(
+            SUBJECT,
+            why,
+            text!("see the required database settings in the manual"),
+        )),
         Ok(Err(error)) => {
             let advice = if is_running {
                 text!("see the log of the running server")

@@ -32,6 +32,8 @@ pub enum StorageError {
     Url(Text),
     /// The connection to the database server cannot be encrypted as the URL demands. The text says what to write there.
     Encryption(Text),
+    /// Hearth cannot work with the database server's version or settings. The text names the fix.
+    Unsupported(Text),
     /// The database does not answer, or reports a temporary error. The request can be retried.
     Unavailable(Cause),
     /// A row exists already, or a row that it refers to does not exist.
@@ -62,7 +64,7 @@ pub enum StorageError {
 impl Translatable for StorageError {
     fn text(&self) -> Text {
         match self {
-            Self::Url(why) | Self::Encryption(why) => why.clone(),
+            Self::Url(why) | Self::Encryption(why) | Self::Unsupported(why) => why.clone(),
             Self::Unavailable(why) => text!("the database is not available: {why}", why = reason(why)),
             Self::Conflict(why) => text!("the database refuses the change: {why}", why = reason(why)),
             Self::Corrupt(why) => text!("the database is damaged: {why}", why = reason(why)),

@@ -149,8 +149,13 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
     match endpoint {
         Endpoint::Postgres { options, .. } => options.connect().await.map(Connection::Postgres),
         Endpoint::Mysql(options) => {
+            // Without autocommit, a reused connection would keep seeing old passwords. An import needs all rows of one
+            // snapshot. `sql_mode` stays, because the operator's queries are written for it.
+            const SESSION: &str = "SET SESSION autocommit = 1, sql_big_selects = 1, \
+                                   sql_select_limit = 18446744073709551615; \
+                                   SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY";
             let mut connection = options.connect().await?;
-            connection.execute("SET SESSION TRANSACTION READ ONLY").await?;
+            connection.execute(SESSION).await?;
             Ok(Connection::Mysql(connection))
         }
     }

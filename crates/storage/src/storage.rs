@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use std::sync::Arc;
 
-use crate::db::{Db, args};
+use crate::db::{Db, args, requirements};
 use crate::migrate::Inspection;
 use crate::{
     Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, ClockChecks, Cluster,
@@ -96,6 +96,7 @@ impl Storage {
     #[crate::boxed]
     pub async fn open(options: &Options) -> Result<Self, StorageError> {
         let db = Db::connect(options).await?;
+        requirements::warn_unless_durable(&db).await?;
         migrate::run(&db, options.clock.now_micros()).await?;
         db.enforce_epoch().await?;
         let clock = Arc::new(ServerClock::new(Arc::clone(&options.clock)));

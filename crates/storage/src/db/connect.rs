@@ -10,10 +10,10 @@ use sqlx::ConnectOptions;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous};
 use text::text;
 
-use super::Db;
 use super::connection_health::ConnectionHealth;
 use super::pool::{Pool, Purpose, Source};
 use super::primary::Primary;
+use super::{Db, requirements};
 use crate::options::Target;
 use crate::{DatabaseKind, Options, StorageError};
 
@@ -47,7 +47,7 @@ impl Division {
 }
 
 impl Db {
-    /// Connects. Creates SQLite's file and directory if they are missing.
+    /// Connects and checks the server's settings. Creates SQLite's file and directory if they are missing.
     pub(crate) async fn connect(options: &Options) -> Result<Self, StorageError> {
         let health = Arc::new(ConnectionHealth::default());
         let target: Target = options.url.parse()?;
@@ -67,7 +67,7 @@ impl Db {
             }
         };
         pool.acquire().await?;
-        Ok(Self {
+        let db = Self {
             kind,
             pool,
             readers,
@@ -75,7 +75,9 @@ impl Db {
             health,
             stats: Arc::default(),
             changed: Arc::default(),
-        })
+        };
+        requirements::check(&db).await?;
+        Ok(db)
     }
 
     /// The same database, with the connections of the cluster. SQLite has no separate ones.

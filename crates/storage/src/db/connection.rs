@@ -34,6 +34,43 @@ macro_rules! allow_silence {
     };
 }
 
+/// Session settings that Hearth's statements rely on, whatever the server's defaults or the URL say.
+const MYSQL_SESSION: &str = concat!(
+    "SET SESSION autocommit = 1, completion_type = 'NO_CHAIN', foreign_key_checks = 1, unique_checks = 1, \
+     sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,PIPES_AS_CONCAT,IGNORE_SPACE', sql_auto_is_null = 0, \
+     sql_safe_updates = 0, sql_big_selects = 1, sql_select_limit = 18446744073709551615, \
+     default_storage_engine = InnoDB, time_zone = '+00:00', ",
+    // Keyset pagination needs keys to be sorted by their full length.
+    "max_sort_length = 3072",
+    // Hearth times statements out itself, except in backups and migrations. Each server runs only its own comment.
+    " /*!80000 , max_execution_time = 0 */ /*M!100300 , max_statement_time = 0 */",
+    // MariaDB's timeouts for idle transactions would take precedence over `wait_timeout`.
+    " /*M!100300 , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, \
+     idle_write_transaction_timeout = 0 */; ",
+    "SET NAMES utf8mb4; ",
+    // As in PostgreSQL. REPEATABLE READ would lock gaps and read old data.
+    "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; ",
+    allow_silence!()
+);
+
+/// The same for PostgreSQL. The driver sets the client encoding and the time zone.
+const POSTGRES_SESSION: &str = concat!(
+    "SET default_transaction_isolation = 'read committed'; ",
+    // Acknowledged means durable, unless the URL itself opts out. `local` leaves replication as it is.
+    "SELECT set_config(name, 'local', false) FROM pg_settings \
+     WHERE name = 'synchronous_commit' AND setting = 'off' AND source <> 'client'; ",
+    "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'; ",
+    limit_silence!(postgres, "SESSION")
+);
+
+/// Begins a transaction behind a pooler, where settings last no longer than that. It must return no rows.
+const POSTGRES_POOLED_BEGIN: &str = concat!(
+    "BEGIN ISOLATION LEVEL READ COMMITTED; ",
+    "SELECT 1 WHERE CASE WHEN current_setting('synchronous_commit') = 'off' \
+     THEN set_config('synchronous_commit', 'local', true) END = ''; ",
+    limit_silence!(postgres, "LOCAL")
+);
+
 /// A connection of a driver.
 pub(crate) enum Connection {
     Sqlite(SqliteConnection),
@@ -123,21 +160,12 @@ impl Connection {
                 // Otherwise a statement that waits for a lock keeps its connection after we have closed it.
                 self.optional_script("SET client_connection_check_interval = '500ms'")
                     .await?;
-                self.script(limit_silence!(postgres, "SESSION")).await
+                self.script(POSTGRES_SESSION).await
             }
             Self::Mysql(_) => {
-                // As in PostgreSQL. REPEATABLE READ would lock gaps and read old data.
-                self.script("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
-                    .await?;
+                self.script(MYSQL_SESSION).await?;
                 // Galera: a read sees all that was committed before it, also on other members.
-                self.optional_script("SET SESSION wsrep_sync_wait = 3").await?;
-                // In MariaDB, these would take precedence over `wait_timeout`.
-                self.optional_script(
-                    "SET SESSION idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, \
-                     idle_write_transaction_timeout = 0",
-                )
-                .await?;
-                self.script(allow_silence!()).await
+                self.optional_script("SET SESSION wsrep_sync_wait = 3").await
             }
         }
     }
@@ -156,7 +184,7 @@ impl Connection {
         match self {
             // IMMEDIATE waits for the write lock now; otherwise the first write could fail.
             Self::Sqlite(_) => "BEGIN IMMEDIATE",
-            Self::Postgres { has_pooler: true, .. } => concat!("BEGIN; ", limit_silence!(postgres, "LOCAL")),
+            Self::Postgres { has_pooler: true, .. } => POSTGRES_POOLED_BEGIN,
             Self::Postgres { .. } => "BEGIN",
             Self::Mysql(_) => concat!(limit_silence!(mysql), "; BEGIN"),
         }

@@ -29,8 +29,8 @@ impl LongTransaction {
     /// Starts a transaction that may pause for up to an hour, so it must lock nothing that running nodes need. With
     /// SQLite it has a connection of its own, so that other work does not wait.
     pub(crate) async fn begin(db: &Db, options: &Options, access: Access) -> Result<Self, StorageError> {
-        const POSTGRES: &str = "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'; \
-                                SET LOCAL statement_timeout = 0";
+        const POSTGRES: &str =
+            "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'";
         const MYSQL: &str = "SET SESSION wait_timeout = 3600, net_read_timeout = 3600, net_write_timeout = 3600";
         let own = db.own_sqlite_pool(options);
         let mut tx = Self::on(own.as_ref().unwrap_or(&db.pool), access).await?;
@@ -64,6 +64,12 @@ impl LongTransaction {
             Access::Write => connection.connection().begin_script(),
         };
         connection.begin(script).await?;
+        if matches!(connection.connection(), Connection::Postgres { .. }) {
+            // `transaction_timeout` exists since PostgreSQL 17.
+            const NO_TIMEOUTS: &str = "SELECT set_config(name, '0', true) FROM pg_settings \
+                                       WHERE name IN ('statement_timeout', 'transaction_timeout')";
+            connection.connection().script(NO_TIMEOUTS).await?;
+        }
         Ok(Self { connection, own: None })
     }
 

@@ -17,6 +17,7 @@ mod notify;
 mod pool;
 mod primary;
 mod query_stats;
+pub(crate) mod requirements;
 mod row;
 mod sql;
 mod transaction;

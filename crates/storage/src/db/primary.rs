@@ -22,7 +22,7 @@ use super::commit_marks::CommitMarks;
 use super::connection::Connection;
 use super::connection_health::ConnectionHealth;
 use super::epoch::Epoch;
-use super::{Db, args, encryption};
+use super::{Db, args, encryption, requirements};
 use crate::StorageError;
 pub(crate) use endpoint::Endpoint;
 use endpoint::{Candidate, TIMELINE};
@@ -170,6 +170,7 @@ impl Primary {
                 let _ = found.connection.close().await;
                 return Err(StorageError::unavailable(STUCK_COMMITS.to_owned()));
             }
+            requirements::check_postgres_version(&found.connection)?;
             found.connection.configure().await?;
             if found.is_writable {
                 self.marks.check(&mut found.connection, &self.health).await?;

@@ -150,8 +150,11 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
         DatabaseKind::Sqlite => return Ok(()),
         // A lock that ends with the transaction also works through connection poolers.
         DatabaseKind::Postgres => format!("SELECT COUNT(*) FROM pg_advisory_xact_lock({POSTGRES_LOCK})"),
+        // MySQL limits lock names to 64 characters.
         DatabaseKind::Mysql => {
-            format!("SELECT COALESCE(GET_LOCK(CONCAT('hearth.migrate.', DATABASE()), {LOCK_TIMEOUT_SECS}), 0)")
+            format!(
+                "SELECT COALESCE(GET_LOCK(LEFT(CONCAT('hearth.migrate.', DATABASE()), 64), {LOCK_TIMEOUT_SECS}), 0)"
+            )
         }
     };
     match tokio::time::timeout(Duration::from_secs(LOCK_TIMEOUT_SECS), tx.number(lock)).await {
@@ -187,7 +190,7 @@ async fn try_apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), St
     let result = apply_locked(db, &mut tx, migrations, now).await;
     if db.kind() == DatabaseKind::Mysql {
         let unlock = "COMMIT; SET SESSION lock_wait_timeout = DEFAULT; \
-                      DO RELEASE_LOCK(CONCAT('hearth.migrate.', DATABASE()))";
+                      DO RELEASE_LOCK(LEFT(CONCAT('hearth.migrate.', DATABASE()), 64))";
         let unlocked = tx.execute_script(unlock).await;
         result.clone().and(unlocked)?;
     }
@@ -213,7 +216,7 @@ async fn apply_locked(
     // Two seconds, because PostgreSQL stops an autovacuum that is in the way after one.
     let timeouts = match db.kind() {
         DatabaseKind::Sqlite => None,
-        DatabaseKind::Postgres => Some("SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '2s'"),
+        DatabaseKind::Postgres => Some("SET LOCAL lock_timeout = '2s'"),
         DatabaseKind::Mysql => Some("SET SESSION lock_wait_timeout = 2"),
     };
     if let Some(timeouts) = timeouts.filter(|_| !missing.is_empty()) {
