@@ -154,7 +154,7 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
             const SESSION: &str = "SET SESSION autocommit = 1, sql_big_selects = 1, \
                                    sql_select_limit = 18446744073709551615; \
                                    SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY";
-            let mut connection = options.connect().await?;
+            let mut connection = encryption::connect_mysql(options).await?;
             connection.execute(SESSION).await?;
             Ok(Connection::Mysql(connection))
         }

@@ -5,8 +5,9 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
-use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlSslMode};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{ConnectOptions as _, Executor as _, MySqlConnection, Row as _};
 use text::text;
 
 use crate::{DatabaseKind, StorageError};
@@ -56,6 +57,40 @@ pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOpti
     }
 }
 
+/// A MySQL login that works only until the server's password cache is emptied.
+#[derive(Debug, thiserror::Error)]
+#[error("caching_sha2_password over a Unix socket requires TLS")]
+struct SocketNeedsTls;
+
+/// Connects to MySQL or MariaDB, unless the same login would fail after a restart of the server.
+///
+/// COMPAT(sqlx, 0.9): without TLS the driver always encrypts the password with RSA, but on a Unix socket MySQL expects
+/// it in clear text.
+pub(crate) async fn connect_mysql(options: &MySqlConnectOptions) -> Result<MySqlConnection, sqlx::Error> {
+    let mut connection = options.connect().await?;
+    if options.get_socket().is_some() && needs_password_cache(&mut connection).await? {
+        return Err(sqlx::Error::Configuration(Box::new(SocketNeedsTls)));
+    }
+    Ok(connection)
+}
+
+async fn needs_password_cache(connection: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
+    let user = match connection.fetch_one("SHOW CREATE USER CURRENT_USER()").await {
+        Ok(user) => user,
+        // Proxies and old servers do not know this statement.
+        Err(sqlx::Error::Database(_)) => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    let definition: Vec<u8> = user.try_get_unchecked(0)?;
+    if !String::from_utf8_lossy(&definition).contains("'caching_sha2_password' AS ") {
+        return Ok(false);
+    }
+
+    let status = connection.fetch_one("SHOW SESSION STATUS LIKE 'Ssl_cipher'").await?;
+    let cipher: String = status.try_get_unchecked(1)?;
+    Ok(cipher.is_empty())
+}
+
 /// An IPv6 address has brackets in a URL only.
 fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
@@ -84,7 +119,16 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
     };
     let separator = if url.contains('?') { '&' } else { '?' };
     let added = |parameter: &str| format!("{separator}{parameter}");
+    let socket_advice = text!(
+        "MySQL's caching_sha2_password requires TLS on a Unix socket. Enable TLS, or remove the socket parameter from \
+         the URL and connect to 127.0.0.1"
+    );
     let message = match &error {
+        sqlx::Error::Configuration(why) if why.is::<SocketNeedsTls>() => socket_advice,
+        sqlx::Error::Database(why) if url.contains("socket=") && is_access_denied(&error) => text!(
+            "{why}. If the password is correct: {socket_advice}",
+            why = why.message()
+        ),
         sqlx::Error::Tls(why) if why.to_string().contains("does not support TLS") => text!(
             "the database server {host} does not offer encryption (TLS), so others could read passwords and messages \
              in transit. Turn on TLS on the database server. If nobody can read that network, you can add \
@@ -109,6 +153,13 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
         _ => return error.into(),
     };
     StorageError::Encryption(message)
+}
+
+fn is_access_denied(error: &sqlx::Error) -> bool {
+    let error = error
+        .as_database_error()
+        .and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+    error.is_some_and(|error| error.number() == 1045)
 }
 
 /// Returns whether a certificate was refused because of the name in it.

@@ -4,7 +4,7 @@ use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 
-use crate::db::Connection;
+use crate::db::{Connection, encryption};
 
 /// Reads PostgreSQL's timeline in hexadecimal digits. The name of a WAL file begins with it.
 pub(super) const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
@@ -112,7 +112,7 @@ async fn open_postgres(
 async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candidate, sqlx::Error> {
     const READ_ONLY: &str = "SHOW GLOBAL VARIABLES LIKE 'read_only'";
     const GALERA_STATE: &str = "SHOW GLOBAL STATUS LIKE 'wsrep_local_state_comment'";
-    let mut connection = Connection::Mysql(options.connect().await?);
+    let mut connection = Connection::Mysql(encryption::connect_mysql(options).await?);
     let read_only = optional_text(&mut connection, READ_ONLY, 1).await?;
     let galera = optional_text(&mut connection, GALERA_STATE, 1).await?;
     // A donor fills another member, and goes on working.
