@@ -1,6 +1,10 @@
 //! Changes whose frames were dropped on the way to another node.
 
+use std::sync::{Arc, Mutex};
+
 use protocol::{Condition, ns, xep::avatar::Avatar};
+use router::{Context, Holder, Stale, async_trait};
+use storage::{Changed, StorageError};
 use testkit::{refusals::refused, test_cluster::ClusterHarness};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
@@ -54,6 +58,57 @@ async fn missed_avatar_appears_in_presence() {
 
     resync(&cluster, 2).await;
     phone.waits().await;
-    let presence = phone.session.presence().unwrap().to_xml();
+    let presence = phone.session.presence().expect("the phone is online").to_xml();
     assert!(presence.contains(&avatar.id()), "{presence}");
+}
+
+/// Records how many profiles each run covers.
+#[derive(Default)]
+struct Recorder {
+    runs: Mutex<Vec<usize>>,
+    fails_once: bool,
+}
+
+#[async_trait]
+impl Holder for Recorder {
+    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+        let mut runs = self.runs.lock().expect("no holder panics");
+        runs.push(stale.accounts(cx, Changed::Profile).len());
+        if self.fails_once && runs.len() == 1 {
+            return Err(StorageError::timed_out("the pool is busy"));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn full_resync_is_batched_and_repeats_only_failed_work() {
+    let cluster = ClusterHarness::open(1).await;
+    let mut clients = Vec::new();
+    for number in 0..260 {
+        clients.push(
+            cluster
+                .harness(1)
+                .online(&format!("user{number}@localhost/phone"))
+                .await,
+        );
+    }
+    resync(&cluster, 1).await;
+    let cx = cluster.harness(1).router.context();
+    let healthy = Arc::new(Recorder::default());
+    let failing = Arc::new(Recorder {
+        fails_once: true,
+        ..Recorder::default()
+    });
+    cx.resync().register(failing.clone());
+    cx.resync().register(healthy.clone());
+
+    cx.resync().request(Changed::Everything);
+    assert!(cx.resync().run(&cx).await.is_err());
+    for _ in 0..3 {
+        resync(&cluster, 1).await;
+    }
+
+    assert_eq!(*healthy.runs.lock().expect("no holder panics"), [260, 10]);
+    assert_eq!(*failing.runs.lock().expect("no holder panics"), [260, 260, 10]);
 }

@@ -74,6 +74,8 @@ impl Room {
             return Ok(());
         };
         let _permit = shared.loading.take(self.state.address.to_string(), 1).await;
+        // The read covers every notice so far. A room that lagged while it waited would otherwise queue again at once.
+        self.resyncs = self.resyncs.resubscribe();
         let stored = persist::load_without_messages(&storage, service, &self.state.address).await?;
 
         if let Some(mut stored) = stored.filter(|room| room.number == number && room.destroyed.is_none()) {

@@ -1,7 +1,9 @@
 //! The resync path, which brings in-memory copies in line with the database.
 //!
 //! **Invariant:** when [`Resync::run`] succeeds, every registered [`Holder`] has handled every journaled change that was
-//! committed before the call. Notifications between nodes only make a change take effect sooner.
+//! committed before the call. Notifications between nodes only make a change take effect sooner. The one
+//! exception is the sweep of all profiles for [`Changed::Everything`], which a large node spreads over several runs so that
+//! revocations do not queue behind it.
 //!
 //! | a copy is stale because | it is repaired by |
 //! |---|---|
@@ -13,7 +15,12 @@
 mod logins;
 mod profiles;
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    mem::discriminant,
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -28,14 +35,25 @@ pub(crate) use logins::{REVOKED, close_predecessors};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between compactions of the journal.
 const COMPACT_INTERVAL: Duration = Duration::from_secs(10);
+/// Number of profiles that one run reloads although the journal does not name them.
+const SWEEP_BATCH: usize = 250;
 
 /// Tells the holders of in-memory copies which of them are stale.
 pub struct Resync {
     holders: Mutex<Vec<Arc<dyn Holder>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
     requested: Mutex<HashSet<Changed>>,
+    /// The rest of a profile sweep. Each run takes [`SWEEP_BATCH`] accounts.
+    unswept: Mutex<Vec<AccountId>>,
     /// Locked for a whole run, so that no run succeeds while another is still applying earlier changes.
-    cursor: tokio::sync::Mutex<JournalCursor>,
+    progress: tokio::sync::Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    cursor: JournalCursor,
+    /// Changes that each holder, by index, has yet to handle. One holder's failure does not repeat the others' work.
+    pending: HashMap<usize, HashSet<Changed>>,
 }
 
 /// A component that keeps copies of database state in memory.
@@ -70,6 +88,11 @@ impl Stale {
     /// The accounts in memory whose data of this kind is included.
     #[must_use]
     pub fn accounts(&self, cx: &Context, kind: fn(AccountId) -> Changed) -> Vec<Arc<Account>> {
+        let wanted = discriminant(&kind(AccountId::new(0)));
+        if !self.includes(Changed::Everything) && !self.0.iter().any(|data| discriminant(data) == wanted) {
+            return Vec::new();
+        }
+
         let mut accounts = cx.router.accounts().all();
         // A session can hold an account that the cache has dropped or replaced.
         let sessions = cx.router.directory().all();
@@ -87,7 +110,8 @@ impl Resync {
         Self {
             holders: Mutex::new(holders),
             requested: Mutex::default(),
-            cursor: tokio::sync::Mutex::default(),
+            unswept: Mutex::default(),
+            progress: tokio::sync::Mutex::default(),
         }
     }
 
@@ -106,22 +130,31 @@ impl Resync {
     /// # Errors
     /// If the database fails. No change is lost: the next run repeats the work.
     pub async fn run(&self, cx: &Context) -> Result<(), StorageError> {
-        let mut cursor = self.cursor.lock().await;
+        let mut progress = self.progress.lock().await;
         let journal = cx.storage().journal();
-        let mut changes = within_timeout(journal.read(&mut cursor)).await?;
+        let mut changes = within_timeout(journal.read(&mut progress.cursor)).await?;
         changes.extend(std::mem::take(&mut *self.requested.lock()));
-        if changes.is_empty() {
-            return Ok(());
+        if progress.pending.values().all(HashSet::is_empty) {
+            let mut unswept = self.unswept.lock();
+            let rest = unswept.len().saturating_sub(SWEEP_BATCH);
+            changes.extend(unswept.drain(rest..).map(Changed::Profile));
         }
 
-        let stale = Stale(Arc::new(changes));
         let holders = self.holders.lock().clone();
-        let mut result = Ok(());
-        for holder in holders {
-            result = result.and(holder.resync(cx, &stale).await);
+        for index in 0..holders.len() {
+            progress.pending.entry(index).or_default().extend(&changes);
         }
-        if result.is_err() {
-            self.requested.lock().extend(stale.0.iter().copied());
+
+        let mut result = Ok(());
+        for (index, holder) in holders.iter().enumerate() {
+            let pending = progress.pending.entry(index).or_default();
+            if pending.is_empty() {
+                continue;
+            }
+            match holder.resync(cx, &Stale(Arc::new(pending.clone()))).await {
+                Ok(()) => *pending = HashSet::new(),
+                Err(error) => result = Err(error),
+            }
         }
         result
     }
@@ -174,7 +207,7 @@ impl Router {
     pub async fn on_commits_lost(self: &Arc<Self>) {
         self.resync.request(Changed::Everything);
         for session in self.directory().all() {
-            // Roster versions may be reused. No roster has this one, so the next push makes clients reload theirs.
+            // Clients may have cached lost items. No roster has this version, so the next push makes clients reload theirs.
             *session.account.push_lock().await = Some(0);
         }
         // After a failure, the next poll repeats the run and logs the error.

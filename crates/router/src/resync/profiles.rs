@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use storage::{Changed, StorageError};
 
-use super::{Holder, Stale};
+use super::{Holder, SWEEP_BATCH, Stale};
 use crate::{Account, Context, Profile, database_timeout::within_timeout};
 
 /// Number of profiles that are read concurrently. Most of the connection pool stays available to clients.
@@ -17,16 +17,26 @@ pub(super) struct Profiles;
 #[async_trait]
 impl Holder for Profiles {
     async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
-        for accounts in stale.accounts(cx, Changed::Profile).chunks(CONCURRENT_READS) {
-            let mut reloads = Vec::new();
-            for account in accounts {
-                if stale.includes(Changed::Everything) && cx.sessions(&account.jid).is_empty() {
-                    account.invalidate_profile();
-                } else {
-                    reloads.push(reload(cx, account));
-                }
+        let mut due = Vec::new();
+        let mut unswept = Vec::new();
+        for account in stale.accounts(cx, Changed::Profile) {
+            if stale.0.contains(&Changed::Profile(account.id)) {
+                due.push(account);
+            } else if !cx.has_sessions(&account.jid) {
+                // Not for users online at any node: a stale profile would stall their chat during the next outage.
+                account.invalidate_profile();
+            } else if due.len() < SWEEP_BATCH {
+                due.push(account);
+            } else {
+                unswept.push(account.id);
             }
-            try_join_all(reloads).await?;
+        }
+        if stale.includes(Changed::Everything) {
+            *cx.resync().unswept.lock() = unswept;
+        }
+
+        for accounts in due.chunks(CONCURRENT_READS) {
+            try_join_all(accounts.iter().map(|account| reload(cx, account))).await?;
         }
         Ok(())
     }
