@@ -208,6 +208,7 @@ impl Restore {
         tx.execute(index_again.to_owned(), args![]).await?;
         tx.commit().await?;
         migrate::run(&db, now).await?;
+        db.end_epoch().await?;
         db.close().await;
         Ok(())
     }

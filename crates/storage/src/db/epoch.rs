@@ -51,8 +51,6 @@ const POSTGRES_INSTANCE: &str =
     "CASE WHEN NOT pg_is_in_recovery() THEN CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS text) END";
 /// The upper bits of `UUID_SHORT()` hold the server's start time.
 const MYSQL_INSTANCE: &str = "CAST(CONCAT(@@server_id, ':', UUID_SHORT() >> 24) AS BINARY)";
-/// Galera replicates synchronously and accepts writes on every member, so the whole cluster counts as one instance.
-const GALERA_INSTANCE: &str = "'galera'";
 
 /// This process's view of the current epoch.
 #[derive(Default)]
@@ -80,6 +78,13 @@ impl Db {
         primary.give_up(primary.generation());
         self.pool.acquire().await.map(drop)
     }
+
+    /// Makes the next start begin a new epoch. A restore discards commits without changing the instance.
+    pub(crate) async fn end_epoch(&self) -> Result<(), StorageError> {
+        self.execute("UPDATE database_epoch SET instance = '' WHERE id = 1", args![])
+            .await
+            .map(drop)
+    }
 }
 
 impl Epoch {
@@ -100,7 +105,7 @@ impl Epoch {
         let instance = match connection {
             Connection::Sqlite(_) => return Ok(()),
             Connection::Postgres { .. } => POSTGRES_INSTANCE,
-            Connection::Mysql(_) if is_galera => GALERA_INSTANCE,
+            Connection::Mysql(_) if is_galera => &galera_instance(connection).await?,
             Connection::Mysql(_) => MYSQL_INSTANCE,
         };
 
@@ -124,6 +129,16 @@ impl Epoch {
             Some(Err(_)) | None => false,
         })
     }
+}
+
+/// Galera replicates synchronously and accepts writes on every member, so a whole cluster counts as one instance.
+async fn galera_instance(connection: &mut Connection) -> Result<String, StorageError> {
+    let row = connection
+        .first_row("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'")
+        .await?;
+    let mut uuid = row.map(|row| row.text(1)).transpose()?.unwrap_or_default();
+    uuid.retain(|digit| digit.is_ascii_hexdigit());
+    Ok(format!("'galera:{uuid}'"))
 }
 
 /// Reads the recorded epoch and the actual instance.

@@ -126,7 +126,7 @@ async fn info(storage: &Storage) -> SnapshotInfo {
 }
 
 /// Restores a copy to the database at this URL.
-async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Result<(), RestoreError> {
+pub(crate) async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Result<(), RestoreError> {
     let mut restore = Restore::begin(&Options::new(url), copy.info(), replace).await?;
     while let Some(part) = copy.next_part().await? {
         restore.add(part.table, &part.lines).await?;

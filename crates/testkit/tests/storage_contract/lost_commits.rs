@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use storage::{AccountId, HostId, Options, PushDevice, RosterItem, RosterSince, Storage};
 use testkit::databases::{Durability, Kind, Server};
 
-use crate::fixture::credentials;
+use crate::backup::restore;
+use crate::fixture::{Fixture, credentials};
 
 /// How many IDs of each kind the database could have lost without a collision.
 const LOST_IDS: i64 = 10_000;
@@ -70,6 +71,26 @@ async fn never_reuses_lost_ids(kind: Kind) {
     let another_node = Storage::open(&options).await.unwrap();
     let next = create_account(&another_node, host, "nurse").await;
     assert_eq!(next.get(), previous["account"] + 1, "IDs are skipped once per failover");
+}
+
+#[tokio::test]
+async fn restore_in_place_does_not_reuse_later_ids() {
+    for kind in [Kind::Postgres, Kind::Mysql] {
+        let original = Fixture::new(Kind::Sqlite).await;
+        original.account("juliet").await;
+        let live = Fixture::new(kind).await;
+        live.account("juliet").await;
+        let discarded = live.account("romeo").await;
+        live.storage.close().await.unwrap();
+
+        let backup = original.storage.backups().snapshot(true).await.unwrap();
+        restore(backup, live.database.url(), true).await.unwrap();
+        let restored = live.open_again(|_| {}).await;
+        assert!(
+            create_account(&restored, live.host, "tybalt").await > discarded,
+            "{kind}"
+        );
+    }
 }
 
 /// Returns the latest value of each kind, including that of every generated column in the schema.
