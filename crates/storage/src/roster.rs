@@ -216,7 +216,9 @@ impl Roster {
             .await?
             .map(|row| RosterItem::read(&row, 0))
             .transpose()?;
-        let after = match decide(before.as_ref()) {
+        let edit = decide(before.as_ref());
+        let is_write = !matches!(edit, RosterEdit::Keep);
+        let after = match edit {
             RosterEdit::Keep => before.clone(),
             RosterEdit::Put(item) => Some(RosterItem {
                 jid: jid.to_owned(),
@@ -225,6 +227,11 @@ impl Roster {
             RosterEdit::Remove => None,
         };
         if after == before {
+            // This may be a client's retry of a change that no standby has yet. PostgreSQL logs the row lock, so a commit
+            // waits for replication where a rollback would not.
+            if is_write {
+                tx.commit_unchanged().await?;
+            }
             return Ok(RosterEdited {
                 before,
                 after,

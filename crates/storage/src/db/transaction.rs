@@ -80,6 +80,11 @@ impl Transaction {
         self.execute(WRITE, args![]).await.map(drop)
     }
 
+    /// Commits a transaction that has only locked rows, which is no change for the audit log.
+    pub(crate) async fn commit_unchanged(mut self) -> Result<(), StorageError> {
+        self.connection.commit().await
+    }
+
     /// Commits the transaction. If it belongs to an administrative action, it also marks the audit entry.
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
         let marked = if audit_scope::needs_mark() {
