@@ -1,6 +1,6 @@
 //! The finder: finds out which nodes run at the addresses from discovery.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::input::Input;
 use crate::NodeId;
 use crate::discovery::Candidates;
-use crate::link::{HandshakeError, Links, Purpose, Refusal};
+use crate::link::{HandshakeError, Hello, Links, Purpose, Refusal};
 
 /// Delay before addresses without a node are tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(700);
@@ -32,6 +32,7 @@ pub(super) fn find(
     AbortOnDropHandle::new(runtime.spawn(async move {
         let mut known: BTreeMap<SocketAddr, NodeId> = BTreeMap::new();
         let mut reported = None;
+        let mut incompatible = BTreeSet::new();
         loop {
             let addresses = candidates.borrow_and_update().clone();
             known.retain(|address, _| addresses.contains(address));
@@ -44,13 +45,20 @@ pub(super) fn find(
             let found: Vec<_> = stream::iter(unconnected)
                 .map(|address| {
                     let links = &links;
-                    async move { (address, probe(links, address).await) }
+                    async move { (address, links.probe(address).await) }
                 })
                 .buffer_unordered(MAX_PARALLEL)
                 .collect()
                 .await;
-            for (address, node) in found {
-                match node {
+            let already_logged = std::mem::take(&mut incompatible);
+            for (address, result) in found {
+                if let Err(error @ HandshakeError::Refused(Refusal::Protocol)) = &result {
+                    incompatible.insert(address);
+                    if !already_logged.contains(&address) {
+                        tracing::error!(target: "cluster", %address, %error, "a node runs an incompatible release");
+                    }
+                }
+                match node_at(address, result) {
                     Some(node) => known.insert(address, node),
                     None => known.remove(&address),
                 };
@@ -74,8 +82,8 @@ pub(super) fn find(
     }))
 }
 
-async fn probe(links: &Links, address: SocketAddr) -> Option<NodeId> {
-    match links.probe(address).await {
+fn node_at(address: SocketAddr, probed: Result<Hello, HandshakeError>) -> Option<NodeId> {
+    match probed {
         Ok(hello) => Some(hello.node),
         Err(HandshakeError::OtherNode(hello)) => Some(hello.node),
         Err(HandshakeError::Refused(Refusal::Myself)) => None,

@@ -10,8 +10,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use super::frame::{HANDSHAKE_VERSION, Header, put};
 use crate::{Group, NodeId};
 
-/// Link protocol versions of this build: its own and the previous one.
-pub const PROTOCOL: Protocol = Protocol { lowest: 1, highest: 1 };
+/// Link protocol versions of this build. Version 1 (Hearth 0.1.0) encodes rooms and logins differently and is rejected.
+pub const PROTOCOL: Protocol = Protocol { lowest: 2, highest: 2 };
 /// Limit for a node's name and version. Longer texts are cut.
 const MAX_TEXT_BYTES: usize = 255;
 
@@ -89,7 +89,7 @@ pub enum Refusal {
     #[error("this node id was declared dead")]
     Dead,
     /// The nodes have no protocol version in common.
-    #[error("no common protocol version")]
+    #[error("no common protocol version; stop all nodes and upgrade them to the same release")]
     Protocol,
     /// Data connections exist only within one group.
     #[error("the node is in another group")]
