@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
+use protocol::{Jid, PresenceType, Stanza};
 use storage::{Changed, StorageError};
 
-use super::{Holder, SWEEP_BATCH, Stale};
+use super::{Holder, REVOKED, SWEEP_BATCH, Stale};
 use crate::{Account, Context, Profile, database_timeout::within_timeout};
 
 /// Number of profiles that are read concurrently. Most of the connection pool stays available to clients.
@@ -43,8 +44,12 @@ impl Holder for Profiles {
 }
 
 async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
+    let mut sessions = cx.sessions(&account.jid);
+    sessions.retain(|session| session.has_flag(REVOKED) && session.shown_presence().is_some());
+    let revoked = sessions.iter().map(|session| session.jid.clone()).collect();
+
     match within_timeout(account.resync_profile(cx.storage())).await {
-        Ok(Some(before)) => _ = tokio::spawn(announce(cx.clone(), account.clone(), before)),
+        Ok(Some(before)) => _ = tokio::spawn(announce(cx.clone(), account.clone(), before, revoked)),
         Ok(None) => {}
         Err(error) if error.is_transient() => return Err(error),
         // One unreadable profile must not stall the resync. Its next use retries and logs the error.
@@ -55,8 +60,15 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
 }
 
 /// Lets the features send the pushes and presence that the missed notification would have caused.
-async fn announce(cx: Context, account: Arc<Account>, before: Profile) {
+async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Vec<Jid>) {
     cx.until_active().await;
+    // A revoked session may have ended by now, which only the contacts in the new roster were told.
+    for session in revoked {
+        let former_watchers = &cx.watchers_by(&account, &before) - &cx.watchers(&account);
+        let unavailable = Stanza::presence(PresenceType::Unavailable).from(session);
+        cx.broadcast_presence(&unavailable, former_watchers).await;
+    }
+
     for feature in cx.router.features().iter() {
         feature.profile_resynced(&cx, &account, &before).await;
     }
