@@ -28,7 +28,8 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
         ]);
         install
             .args(["--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0", NO_SYNC])
-            .arg(&data);
+            .arg(&data)
+            .arg(private_tmpdir(instance));
         Instance::run(install)?;
     }
     Ok(server_command(Path::new(SERVER), instance, durability))
@@ -43,6 +44,7 @@ pub(super) fn server_command(program: &Path, instance: &Instance, durability: Du
         None => server.arg("--skip-networking"),
     };
     server.arg(format!("--datadir={}", instance.data.display()));
+    server.arg(private_tmpdir(instance));
     server.arg(format!("--socket={}", socket(instance)));
     server.arg(format!("--pid-file={}", instance.directory.join("pid").display()));
     if durability == Durability::Relaxed {
@@ -50,6 +52,11 @@ pub(super) fn server_command(program: &Path, instance: &Instance, durability: Du
         server.args(["--innodb-flush-log-at-trx-commit=2", NO_SYNC]);
     }
     server
+}
+
+/// A starting server deletes all temporary tables in its `tmpdir`, including those of other servers.
+pub(super) fn private_tmpdir(instance: &Instance) -> String {
+    format!("--tmpdir={}", instance.directory.display())
 }
 
 /// The command that checks whether the server accepts connections.

@@ -20,6 +20,7 @@ pub(super) fn prepare(mysqld: &Path, instance: &Instance, durability: Durability
         initialize.args(["--no-defaults", "--initialize-insecure", mariadb::NO_SYNC]);
         initialize.arg(format!("--datadir={}", instance.data.display()));
         initialize.arg("--innodb-log-writer-threads=OFF");
+        initialize.arg(mariadb::private_tmpdir(instance));
         Instance::run(initialize)?;
     }
 
