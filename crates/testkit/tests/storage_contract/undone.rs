@@ -22,9 +22,11 @@ async fn closing_retries_after_a_deadlock_on_postgres() {
 
 #[tokio::test]
 async fn closing_retries_after_a_deadlock_on_mysql() {
+    // A session variable survives the rollback, and the writer keeps its connection after a deadlock.
     let undo = "CREATE TRIGGER collide BEFORE INSERT ON message_log FOR EACH ROW \
-                IF NEXTVAL(tries) <= 3 THEN SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213; END IF";
-    expect_written_on_close(Kind::Mysql, &["CREATE SEQUENCE tries", undo]).await;
+                IF (@tries := COALESCE(@tries, 0) + 1) <= 3 \
+                THEN SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213; END IF";
+    expect_written_on_close(Kind::Mysql, &[undo]).await;
 }
 
 /// Closing must retry after a deadlock. Only with an unavailable database does it give up after one attempt.
