@@ -269,7 +269,8 @@ async fn a_phone_stays_in_its_room_for_three_days_and_only_messages_wake_it() {
 async fn a_phone_resumes_after_hours_and_gets_only_what_is_still_of_use() {
     let (mut world, lost) = World::asleep().await;
     pass(5 * HOUR).await;
-    world.expect("urn:xmpp:ping").await;
+    let ping = world.expect("urn:xmpp:ping").await;
+    world.server.router.route(ping.result(None)).await;
     for number in 0..1200 {
         world.room_sends(TYPING).await;
         let marker = format!("<displayed xmlns='{}' id='{number}'/>", ns::MARKERS);
