@@ -181,6 +181,31 @@ async fn stop_during_outage(fault: DatabaseFault, choose: fn(&Fleet) -> Result<u
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_message_reaches_a_user_who_logs_in_before_it_is_written() -> Result<()> {
+    const FAIL_WRITES: &str = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE io_error; END'; \
+                               CREATE TRIGGER fail BEFORE INSERT ON message_log FOR EACH ROW EXECUTE FUNCTION fail()";
+    let database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let mut fleet = Fleet::prepare_on(&database.url(), 2)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo", "juliet"])?;
+    fleet.form_cluster(&["romeo", "juliet"]).await?;
+    let mut romeo = fleet.go_online(1, "romeo").await?;
+
+    database.query(FAIL_WRITES)?;
+    romeo.send(chat(&format!("juliet@{DOMAIN}").parse()?, "delayed")).await;
+    romeo.expect_connected().await?;
+    let mut juliet = fleet.go_online(2, "juliet").await?;
+    romeo.wait_until_available(&juliet.jid).await?;
+    // Lets Juliet's node react to the announcements, and find the log empty.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    database.query("DROP TRIGGER fail ON message_log")?;
+
+    let is_delayed = |it: &Element| body(it).as_deref() == Some("delayed");
+    juliet.expect("the offline message", TIMEOUT, is_delayed).await?;
+    fleet.finish()
+}
+
 /// A cluster of three servers, with one of these users on each.
 async fn start_with_three_users(database: &Server, names: &[&str]) -> Result<(Fleet, Vec<Person>)> {
     let mut fleet = Fleet::prepare_on(&database.url(), 3)?;

@@ -29,6 +29,8 @@ use crate::Account;
 
 /// Delay before frames are sent again to a node that is behind.
 const RESEND_DELAY: Duration = Duration::from_millis(50);
+/// Interval between checks whether the message log can be written again.
+const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Pause that a link asks for when three quarters of it are full. Delayed frames wait from then on. A slow commit releases
 /// thousands of them at once, and they would leave no room for stanzas.
 const CROWDED_PAUSE: Duration = Duration::from_millis(500);
@@ -54,6 +56,9 @@ pub(crate) struct ClusterState {
     pub(super) log_completion: LogCompletion,
     /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
     after_commit: Mutex<Vec<DelayedFrame>>,
+    /// [`Frame::MessagesWaiting`] frames, by node, that were sent while the log could not be written. At most one per
+    /// account and node.
+    premature: Mutex<HashSet<(u64, Bytes)>>,
     /// Nodes whose links are crowded, each with the time of the next attempt to send a delayed frame.
     crowded_until: Mutex<HashMap<u64, Instant>>,
     /// Whether this node has sent its clients away, because it is fenced.
@@ -68,6 +73,8 @@ struct DelayedFrame {
     frame: Bytes,
     /// Row whose acknowledgement the frame reports.
     acknowledged: Option<Acknowledged>,
+    /// Whether the frame tells its receiver to read new rows.
+    announces_rows: bool,
 }
 
 impl ClusterState {
@@ -84,6 +91,7 @@ impl ClusterState {
             storage,
             log_completion: LogCompletion::default(),
             after_commit: Mutex::default(),
+            premature: Mutex::default(),
             crowded_until: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
             busy: AtomicUsize::new(0),
@@ -188,6 +196,7 @@ impl ClusterState {
             node,
             frame: frame::encode(frame),
             acknowledged: None,
+            announces_rows: matches!(frame, Frame::MessagesWaiting { .. }),
         });
     }
 
@@ -203,6 +212,7 @@ impl ClusterState {
             node,
             frame: frame::encode(&frame),
             acknowledged: Some(Acknowledged::of(account, row)),
+            announces_rows: false,
         });
     }
 
@@ -218,12 +228,14 @@ impl ClusterState {
         }
     }
 
-    async fn flush_and_send(&self) {
+    async fn flush_and_send(self: &Arc<Self>) {
         // The list is empty now, so the next frame starts a new task.
         let mut unsent = std::mem::take(&mut *self.after_commit.lock());
         if let Err(error) = self.storage.log().flush_messages().await {
-            // The other node reads the log again when the next session of the account becomes available.
             tracing::warn!(target: "router", %error, "could not flush the message log before notifying other nodes");
+            if error.is_transient() {
+                self.repeat_after_recovery(&unsent);
+            }
         }
         // Identical frames are sent once.
         let mut seen = HashSet::new();
@@ -242,6 +254,42 @@ impl ClusterState {
             }
             tokio::time::sleep(RESEND_DELAY).await;
         }
+    }
+
+    /// Announces new rows again once the log is writable. A session that has read the log in the meantime would otherwise
+    /// not get them until its next login.
+    fn repeat_after_recovery(self: &Arc<Self>, frames: &[DelayedFrame]) {
+        let announcements = frames.iter().filter(|delayed| delayed.announces_rows);
+        let mut premature = self.premature.lock();
+        let has_task = !premature.is_empty();
+        premature.extend(announcements.map(|delayed| (delayed.node, delayed.frame.clone())));
+        if has_task || premature.is_empty() {
+            return;
+        }
+
+        // Not counted as pending work, because a drain must not wait for the database.
+        let state = Arc::clone(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(RECOVERY_POLL_INTERVAL).await;
+            while state
+                .storage
+                .log()
+                .flush_messages()
+                .await
+                .is_err_and(|error| error.is_transient())
+            {
+                tokio::time::sleep(RECOVERY_POLL_INTERVAL).await;
+            }
+            let premature = std::mem::take(&mut *state.premature.lock());
+            for (node, frame) in premature {
+                state.send_later(DelayedFrame {
+                    node,
+                    frame,
+                    acknowledged: None,
+                    announces_rows: true,
+                });
+            }
+        });
     }
 
     /// Returns false if the frame has to wait.
