@@ -1,10 +1,16 @@
 //! Names of deleted accounts. Other servers know an account only by its JID: whoever got the name would get its rights in
 //! their rooms, and the trust of its contacts.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use crate::db::{Reader, Transaction, args};
 use crate::{Account, Accounts, Cutoff, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
+
+/// Time before a deleted name can be reused in a shared database: two polls of the [journal](crate::Journal). Until its
+/// next poll, a node that missed the notification would deliver the new owner's messages to the old sessions.
+const QUARANTINE: Duration = Duration::from_secs(2);
 
 impl Accounts {
     /// Lists the names of a host's accounts that were deleted after `since`, with that time. The list is sorted, and
@@ -41,7 +47,23 @@ impl Accounts {
     /// Lets everybody have the name of a deleted account. Returns `false` if it is not reserved.
     #[crate::boxed]
     pub async fn release_name(&self, host: HostId, localpart: &str) -> Result<bool, StorageError> {
+        self.wait_for_quarantine(host, &[localpart]).await?;
         Ok(self.db.execute(RELEASE, args![host.get(), localpart]).await? > 0)
+    }
+
+    /// Waits out the [`QUARANTINE`] if an account with one of these names has just been deleted.
+    pub(crate) async fn wait_for_quarantine(&self, host: HostId, localparts: &[&str]) -> Result<(), StorageError> {
+        const RECENT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND deleted_at > ?";
+        if !self.db.kind().is_shared() {
+            return Ok(());
+        }
+        let since = crate::earlier(self.clock.now(), QUARANTINE);
+        let recent = self.db.rows(RECENT, args![host.get(), since]).await?;
+        let recent: Vec<String> = recent.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
+        if recent.iter().any(|name| localparts.contains(&name.as_str())) {
+            tokio::time::sleep(QUARANTINE).await;
+        }
+        Ok(())
     }
 
     /// Forgets the names of accounts that were deleted before this time. Returns their number.

@@ -152,6 +152,7 @@ impl Accounts {
     /// its groups.
     pub async fn add(&self, new: &NewAccount<'_>) -> Result<Creation, StorageError> {
         let localpart = new.checked_localpart()?;
+        Box::pin(self.wait_for_quarantine(new.host, &[localpart])).await?;
         let look = skeleton(localpart);
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;

@@ -26,6 +26,8 @@ impl Accounts {
         let Some(host) = new.first().map(|new| new.host) else {
             return Ok(Vec::new());
         };
+        let localparts: Vec<&str> = new.iter().map(|new| new.localpart).collect();
+        self.wait_for_quarantine(host, &localparts).await?;
         let now = self.clock.now();
         let looks: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
         let mut tx = self.db.begin().await?;

@@ -666,3 +666,18 @@ async fn changes_to_a_missing_account_report_it(g: Fixture) {
         assert!(matches!(result, Err(StorageError::Conflict(_))), "{result:?}");
     }
 }
+
+#[tokio::test]
+async fn deleted_name_is_not_reused_before_other_nodes_have_polled() {
+    let g = Fixture::new(testkit::databases::Kind::Postgres).await;
+    let old = g.account("juliet").await;
+    g.storage.accounts().delete(old).await.unwrap();
+
+    let mut creation = std::pin::pin!(g.account("juliet"));
+    tokio::select! {
+        biased;
+        () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}
+        _ = &mut creation => panic!("the name was reused within one poll of the journal"),
+    }
+    assert_ne!(creation.await, old);
+}
