@@ -6,6 +6,12 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::lease::Micros;
 
+#[cfg(target_os = "linux")]
+const LEASE_CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
+/// Unlike its Linux namesake, this clock keeps counting while the machine is suspended.
+#[cfg(target_os = "macos")]
+const LEASE_CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
+
 /// Current time of the monotonic clock, in microseconds since the machine was started.
 #[must_use]
 pub(crate) fn now() -> Micros {
@@ -13,7 +19,7 @@ pub(crate) fn now() -> Micros {
     if let Some(now) = simulated::now() {
         return now;
     }
-    let time = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("every Linux since 2.6.39 has this clock");
+    let time = clock_gettime(LEASE_CLOCK).expect("every supported kernel has this clock");
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1_000
 }
 

@@ -1,7 +1,6 @@
 //! The data directory. A file lock allows one server at a time, and is released when its process ends.
 
 use std::{
-    ffi::CString,
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Read, Seek, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
@@ -9,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use nix::unistd::{Gid, Uid, User, initgroups, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Uid, User};
 
 /// A data directory.
 #[derive(Debug, Clone)]
@@ -191,7 +190,12 @@ impl DataDir {
 }
 
 /// Takes this user and its groups. `group` is for a user whom the system does not know, as in a container.
+#[cfg(target_os = "linux")]
 fn change_user(user: Uid, group: Gid) -> io::Result<()> {
+    use std::ffi::CString;
+
+    use nix::unistd::{initgroups, setgid, setgroups, setuid};
+
     if let Some(known) = User::from_uid(user).ok().flatten() {
         initgroups(&CString::new(known.name)?, known.gid)?;
         setgid(known.gid)?;
@@ -200,6 +204,14 @@ fn change_user(user: Uid, group: Gid) -> io::Result<()> {
         setgid(group)?;
     }
     Ok(setuid(user)?)
+}
+
+/// Fails rather than keep root's supplementary groups, which cannot be dropped here.
+#[cfg(not(target_os = "linux"))]
+fn change_user(_user: Uid, _group: Gid) -> io::Result<()> {
+    Err(io::Error::other(
+        "run this command as the owner of the data directory, not as root",
+    ))
 }
 
 fn holder(file: &mut File) -> Option<String> {

@@ -266,6 +266,7 @@ fn descriptors() -> u64 {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

@@ -3,7 +3,6 @@
 use std::{os::unix::process::CommandExt as _, panic, process::Command};
 
 use nix::sys::{
-    prctl::set_thp_disable,
     resource::{Resource, getrlimit, setrlimit},
     stat::{Mode, umask},
 };
@@ -23,14 +22,21 @@ pub(crate) fn write_for_owner_only() {
 /// twice as much, and another amount after each start.
 pub(crate) fn disable_huge_pages() {
     // An old kernel does not know the request. Then the server only needs more memory.
-    let _ = set_thp_disable(true);
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
 /// Raises the limit of open files to the allowed maximum, because each client needs one. Returns the new limit.
 pub(crate) fn raise_file_limit() -> u64 {
     let (soft, hard) = file_limit();
-    match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
-        Ok(()) => hard,
+    // macOS reports an unlimited hard limit, but rejects a soft limit above `OPEN_MAX`.
+    let wanted = if cfg!(target_os = "macos") {
+        hard.min(10_240).max(soft)
+    } else {
+        hard
+    };
+    match setrlimit(Resource::RLIMIT_NOFILE, wanted, hard) {
+        Ok(()) => wanted,
         Err(error) => {
             tracing::warn!(%error, soft, hard, "could not raise the limit of open files");
             soft

@@ -18,6 +18,7 @@ use crate::dns::Address;
 /// Delay before the next address is tried. It holds after a refusal, too, so it does not show which ports are closed.
 const NEXT_DELAY: Duration = Duration::from_millis(250);
 /// Time after which the kernel ends a connection whose other end confirms nothing.
+#[cfg(target_os = "linux")]
 const DEAD_AFTER: Duration = Duration::from_secs(60);
 /// Time without traffic after which the kernel checks a connection.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(120);
@@ -84,6 +85,7 @@ pub(crate) async fn connect(address: Address) -> io::Result<TcpStream> {
 /// Has the kernel end the connection if its other end is gone. Servers are silent for hours.
 pub(crate) fn detect_dead_peer(socket: &TcpStream) -> io::Result<()> {
     let options = SockRef::from(socket);
+    #[cfg(target_os = "linux")]
     options.set_tcp_user_timeout(Some(DEAD_AFTER))?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER);
     options.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE_INTERVAL))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
-use socket2::SockRef;
 use tokio::io::{ReadHalf, WriteHalf, split};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -92,8 +91,9 @@ pub(crate) async fn call(
 /// Sends data at once, and retransmits lost packets every 200 ms. With growing intervals a node could be declared dead
 /// although the network works again.
 fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    SockRef::from(stream).set_tcp_thin_linear_timeouts(true)
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(stream).set_tcp_thin_linear_timeouts(true)?;
+    stream.set_nodelay(true)
 }
 
 async fn exchange_hellos(

@@ -3,7 +3,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, DirBuilder, File},
-    io::{self, IoSliceMut},
+    io,
     ops::Range,
     os::unix::fs::{DirBuilderExt, FileExt},
     path::{Path, PathBuf},
@@ -11,7 +11,6 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
-use rustix::io::{ReadWriteFlags, preadv2};
 use tokio::task::spawn_blocking;
 
 use super::{READ_BYTES, StoreError, file_writer::FileWriter};
@@ -104,8 +103,8 @@ fn read_parts(file: File, range: Range<u64>) -> Content {
 /// Fills the buffer with the bytes from this position on. The buffer becomes shorter if only its beginning is in memory.
 async fn fill(file: File, mut buffer: BytesMut, position: u64) -> io::Result<(File, BytesMut)> {
     // Most files are in memory. To read them on another thread would take longer than the reading itself.
-    let parts = &mut [IoSliceMut::new(&mut buffer)];
-    if let Ok(length @ 1..) = preadv2(&file, parts, position, ReadWriteFlags::NOWAIT) {
+    #[cfg(target_os = "linux")]
+    if let Some(length @ 1..) = read_cached(&file, &mut buffer, position) {
         buffer.truncate(length);
         return Ok((file, buffer));
     }
@@ -114,6 +113,13 @@ async fn fill(file: File, mut buffer: BytesMut, position: u64) -> io::Result<(Fi
         Ok((file, buffer))
     });
     reading.await.map_err(io::Error::other)?
+}
+
+/// Reads only from the page cache, so it never blocks. Returns the number of bytes read.
+#[cfg(target_os = "linux")]
+fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Option<usize> {
+    let parts = &mut [io::IoSliceMut::new(buffer)];
+    rustix::io::preadv2(file, parts, position, rustix::io::ReadWriteFlags::NOWAIT).ok()
 }
 
 #[cfg(test)]

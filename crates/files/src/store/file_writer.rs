@@ -3,18 +3,17 @@
 use std::{
     fs::{self, File},
     io, mem,
-    num::NonZeroU64,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use rustix::fs::{Advice, fadvise};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 /// Bytes that are written at once.
 const PART_BYTES: usize = 256 * 1024;
 /// Bytes after which the disk begins to store them. Otherwise it does nothing until the file is complete.
+#[cfg(target_os = "linux")]
 const FLUSH_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Writes a file in parts. While one is written, the next one arrives.
@@ -92,10 +91,19 @@ impl FileWriter {
 }
 
 /// Lets the disk store the last [`FLUSH_BYTES`] before this position, if that many are new. Does not wait for it.
+#[cfg(target_os = "linux")]
 fn begin_flush(file: &File, end: u64) {
+    use std::num::NonZeroU64;
+
+    use rustix::fs::{Advice, fadvise};
+
     if end.is_multiple_of(FLUSH_BYTES) {
         // After this advice, Linux writes the bytes to the disk. It also keeps them in memory, because they are not
         // written yet. If it refuses, only the end of the upload takes longer.
         let _ = fadvise(file, end - FLUSH_BYTES, NonZeroU64::new(FLUSH_BYTES), Advice::DontNeed);
     }
 }
+
+/// Without `posix_fadvise`, the final sync writes the whole file.
+#[cfg(not(target_os = "linux"))]
+fn begin_flush(_file: &File, _end: u64) {}

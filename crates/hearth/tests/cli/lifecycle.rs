@@ -1,4 +1,4 @@
-use std::{os::unix::net::UnixDatagram, path::Path};
+use std::os::unix::net::UnixDatagram;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -82,7 +82,7 @@ fn the_ready_file_has_the_addresses_of_all_listeners() {
         );
         std::net::TcpStream::connect(address).unwrap();
     }
-    assert!(Path::new(&format!("/proc/{}", server.pid())).exists());
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(server.pid()), None).expect("the process still exists");
     server.stop();
 }
 

@@ -1,6 +1,8 @@
 //! Servers in this process that talk over loopback. Their clients are sessions that the test reads.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+// Connects from many addresses in 127.0.0.0/8, which only Linux routes by default.
+#[cfg(target_os = "linux")]
 mod budgets;
 mod exchange;
 mod failures;
