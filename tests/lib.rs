@@ -9,9 +9,10 @@ pub mod support {
     pub mod monitoring;
     pub mod namespaces;
     pub mod oidc;
-    pub mod ports;
     pub mod process;
     pub mod random;
     pub mod receiver;
     pub mod tools;
+
+    pub use testenv::ports;
 }

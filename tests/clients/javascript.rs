@@ -45,11 +45,11 @@ pub(crate) fn run(way: Way, settings: &[(&str, &str)], script: &str, arguments: 
     let script = tools::source("clients").join(script);
     let arguments = arguments.iter().map(|argument| Path::new(argument).to_owned());
     server.run_script(Script {
-        program: tools::installed("clients/node")?,
+        program: tools::javascript()?.join("node"),
         arguments: [script].into_iter().chain(arguments).collect(),
         environment: vec![
             ("XMPP_SERVICE", way.service(&server)?.into()),
-            ("XMPP_CLIENT_PACKAGES", tools::installed("clients")?),
+            ("XMPP_CLIENT_PACKAGES", tools::javascript()?),
             ("NODE_EXTRA_CA_CERTS", server.certificate()?),
             // The server listens on 127.0.0.1 only, and clients use the first address of `localhost`.
             ("NODE_OPTIONS", "--dns-result-order=ipv4first".into()),

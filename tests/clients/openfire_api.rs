@@ -27,7 +27,7 @@ fn start() -> Result<(Server, String)> {
 fn python_with_json_and_the_secret_key() -> Result<()> {
     let (server, port) = start()?;
     let run = |step: &str| {
-        let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+        let mut python = child::bounded(tools::python()?, TIMEOUT);
         python.arg(tools::source("clients/openfire_api/steps.py"));
         child::run(
             python.args([step, &port, &server.addresses().c2s_tls.port().to_string()]),

@@ -86,7 +86,7 @@ fn check(security: Security) -> Result<()> {
 
 pub(crate) fn script(name: &str) -> Result<Script> {
     Ok(Script {
-        program: tools::installed("python/bin/python")?,
+        program: tools::python()?,
         arguments: vec![tools::source(format!("clients/slixmpp/{name}"))],
         environment: vec![("PYTHONDONTWRITEBYTECODE", "1".into())],
     })

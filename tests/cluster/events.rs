@@ -117,7 +117,7 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
         .into_iter()
         .map(|it| (it.headers, it.body))
         .collect();
-    let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+    let mut python = child::bounded(tools::python()?, TIMEOUT);
     child::run(python.args(["-c", VERIFY, secret.trim()]), &json!(signed).to_string())?;
     fleet.finish()
 }

@@ -138,7 +138,7 @@ impl Balancer {
         }
         let file = directory.path().join("haproxy.cfg");
         fs::write(&file, text)?;
-        let mut command = Command::new("/usr/sbin/haproxy");
+        let mut command = Command::new(testenv::programs::find("haproxy")?);
         command.arg("-db").arg("-f").arg(&file);
         let log = directory.path().join("log");
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))

@@ -6,11 +6,7 @@
 
 use std::{
     io::{BufRead as _, BufReader},
-    net::{IpAddr, Ipv4Addr},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixListener},
-    },
+    net::{IpAddr, Ipv4Addr, TcpListener},
     path::Path,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
@@ -22,6 +18,8 @@ use tests::support::child;
 
 /// Numbers of test networks on this machine: the third byte of their addresses.
 const NETWORKS: std::ops::Range<u8> = 1..255;
+/// Below the range of [`testenv::ports`].
+const FIRST_LOCK_PORT: u16 = 17_700;
 /// Timeout for the kernel to bring up a cable, which takes longer when there are many.
 const PLUG_TIMEOUT_SECS: usize = 20;
 /// Last byte of the address of server 0.
@@ -46,7 +44,7 @@ pub(crate) struct Net {
     switch: Namespace,
     database_namespace: Namespace,
     servers: Vec<Namespace>,
-    _reservation: UnixListener,
+    _reservation: TcpListener,
 }
 
 /// A network namespace, and the idle process that keeps it alive.
@@ -221,9 +219,9 @@ fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
     switch.ip(&format!("link set {port} master switch up"))
 }
 
-/// Reserves a network number. Test processes run in parallel, so each holds an abstract socket with the number in its
-/// name, which the kernel frees when the process ends.
-fn free_number() -> Result<(u8, UnixListener)> {
+/// Reserves a network number. Test processes run in parallel, so each listens on a port derived from the
+/// number, which the kernel frees when the process ends.
+fn free_number() -> Result<(u8, TcpListener)> {
     static STARTED: AtomicU32 = AtomicU32::new(0);
     // The next network of this process starts its search at another number.
     let begin = std::process::id().wrapping_add(STARTED.fetch_add(1, Ordering::Relaxed)) % u32::from(NETWORKS.end);
@@ -233,8 +231,8 @@ fn free_number() -> Result<(u8, UnixListener)> {
         if Path::new(&format!("/sys/class/net/{}", cable(number))).exists() {
             return None;
         }
-        let name = SocketAddr::from_abstract_name(format!("hearth-test-net-{number}")).ok()?;
-        Some((number, UnixListener::bind_addr(&name).ok()?))
+        let lock = TcpListener::bind((Ipv4Addr::LOCALHOST, FIRST_LOCK_PORT + u16::from(number)));
+        Some((number, lock.ok()?))
     });
     reservation.context("all networks are taken")
 }

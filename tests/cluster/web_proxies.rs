@@ -148,7 +148,7 @@ impl Nginx {
         }
         let file = directory.path().join("nginx.conf");
         fs::write(&file, in_one_process(&text))?;
-        let mut command = Command::new("/usr/sbin/nginx");
+        let mut command = Command::new(testenv::programs::find("nginx")?);
         command
             .args(["-e", "stderr", "-p"])
             .arg(directory.path())

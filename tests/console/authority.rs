@@ -140,7 +140,7 @@ impl Authority {
     }
 
     fn openssl(&self, words: &str) -> Result<String> {
-        let output = Command::new("openssl")
+        let output = Command::new(testenv::Prerequisite::Utilities.program("openssl")?)
             .args(words.split(' '))
             .current_dir(self.folder.path())
             .stdin(Stdio::null())

@@ -232,6 +232,7 @@ fn unknown_addresses_have_a_page_for_browsers_and_a_text_for_programs() -> Resul
 
 /// Checks that the client is there. Servers find it by themselves.
 pub(crate) fn require_client() -> Result<()> {
+    testenv::Prerequisite::WebClient.require()?;
     tools::installed("../share/hearth/web-client/package.json").map(drop)
 }
 

@@ -17,6 +17,7 @@ use hyper::Method;
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
+use testenv::Prerequisite;
 use tests::support::{
     child::{self, Guarded},
     ports,
@@ -31,9 +32,6 @@ use crate::fixture::PASSWORD;
 /// Timeout for a page to show something. Generous, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Chromium's error when the machine gets or loses a network interface, as it does when a cluster test runs at the same
-/// time. The page has to be loaded again.
-const NETWORK_CHANGED: &str = "ERR_NETWORK_CHANGED";
 /// Returns the number of pixels by which the page, or the part of it that scrolls by itself, is too wide.
 const SURPLUS_WIDTH: &str = "
     const parts = Array.from(document.querySelectorAll('html, main'));
@@ -70,10 +68,21 @@ const BLOCKED: &str = "
 /// A chromedriver with one browser. Both end when this value is dropped.
 pub(crate) struct Chromium {
     pub(crate) page: Client,
-    _driver: Guarded,
+    _driver: Driver,
     /// Home directory of the browser.
     pub(crate) directory: TempDir,
     actions: AtomicUsize,
+}
+
+/// Waits for the browser to exit, so that it does not write to a home directory that is being deleted.
+struct Driver(Option<Guarded>);
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        if let Some(Err(error)) = self.0.take().map(|driver| driver.terminate(TIMEOUT)) {
+            eprintln!("the browser did not exit: {error:#}");
+        }
+    }
 }
 
 /// Size, kind and colour scheme of a screen.
@@ -115,8 +124,9 @@ impl Chromium {
         let directory = home_directory()?;
         let database = directory.path().join(".pki/nssdb");
         fs::create_dir_all(&database)?;
+        let program = Prerequisite::Browser.program("certutil")?;
         let certutil = || {
-            let mut command = child::bounded("certutil", TIMEOUT);
+            let mut command = child::bounded(&program, TIMEOUT);
             command.arg("-d").arg(format!("sql:{}", database.display()));
             command
         };
@@ -131,9 +141,10 @@ impl Chromium {
 
     async fn start_in(directory: TempDir) -> Result<Self> {
         let log = directory.path().join("driver.log");
-        // A browser has its own process group and would survive a killed driver. In a PID namespace it cannot.
-        let mut command = Command::new("unshare");
-        command.args(["--pid", "--fork", "--kill-child", "--mount-proc", "chromedriver"]);
+        let mut command = Command::new(Prerequisite::Browser.program("chromedriver")?);
+        // The browser then inherits the driver's output pipe, so `Driver` can wait for all of its processes.
+        command.arg("--enable-chrome-logs");
+        command.env("TMPDIR", directory.path());
         // The browser finds its trusted certificates there.
         command.env("HOME", directory.path());
         // If chromedriver chooses the port itself, another program may have it for IPv4.
@@ -142,13 +153,16 @@ impl Chromium {
         let driver = Guarded::spawn(&mut command, &log)?;
         block_in_place(|| wait_until_ready(&log, &driver))?;
         let page = ClientBuilder::new(HttpConnector::new())
-            .capabilities(capabilities(&directory.path().join("profile")))
+            .capabilities(capabilities(
+                &Prerequisite::Browser.program("chromium")?,
+                &directory.path().join("profile"),
+            ))
             .connect(&format!("http://127.0.0.1:{port}"))
             .await
             .context("chromium does not start")?;
         Ok(Self {
             page,
-            _driver: driver,
+            _driver: Driver(Some(driver)),
             directory,
             actions: AtomicUsize::new(0),
         })
@@ -189,9 +203,6 @@ impl Chromium {
         let began = Instant::now();
         loop {
             let text = self.text().await.unwrap_or_default();
-            if text.contains(NETWORK_CHANGED) {
-                self.page.refresh().await?;
-            }
             if text.contains(words) {
                 return Ok(began.elapsed());
             }
@@ -206,9 +217,6 @@ impl Chromium {
     pub(crate) async fn open(&self, url: &str) -> Result<()> {
         self.count_action();
         self.page.goto(url).await?;
-        while self.text().await?.contains(NETWORK_CHANGED) {
-            self.page.goto(url).await?;
-        }
         Ok(())
     }
 
@@ -265,7 +273,7 @@ impl Chromium {
     /// that no word breaks over two lines, that labels stay with their fields, and that axe-core finds no accessibility
     /// violation. The page stays on the last screen.
     pub(crate) async fn check_layout(&self, screens: &[Screen], name: &str) -> Result<()> {
-        let axe = fs::read_to_string(tools::installed("clients/node_modules/axe-core/axe.min.js")?)?;
+        let axe = fs::read_to_string(tools::javascript()?.join("node_modules/axe-core/axe.min.js"))?;
         self.page.execute(&axe, Vec::new()).await?;
         let torn = self.page.execute(TORN_LABELS, Vec::new()).await?;
         ensure!(
@@ -367,10 +375,16 @@ fn home_directory() -> Result<TempDir> {
     Ok(tempfile::Builder::new().prefix("hearth-chromium.").tempdir()?)
 }
 
-fn capabilities(profile: &Path) -> Map<String, Value> {
+fn capabilities(binary: &Path, profile: &Path) -> Map<String, Value> {
     let options = json!({
+        "binary": binary,
         "args": [
             "--headless=new",
+            // The browser exits when this pipe closes, so it cannot outlive a killed driver.
+            "--remote-debugging-pipe",
+            "--disable-background-networking",
+            "--disable-component-update",
+            // The sandbox needs user namespaces and refuses root. Only pages of the server under test are opened.
             "--no-sandbox",
             "--disable-gpu",
             "--disable-dev-shm-usage",

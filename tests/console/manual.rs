@@ -19,6 +19,7 @@ fn links<'page>(page: &'page str, start: &'page str) -> impl Iterator<Item = &'p
 
 #[test]
 fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
+    testenv::Prerequisite::Manual.require()?;
     let fixture = Fixture::start()?;
     let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
     // A page about something that does not exist has its link, too. Downloads, redirects and live updates are no pages.
@@ -54,6 +55,7 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
 
 #[test]
 fn only_files_of_the_manual_are_sent() -> Result<()> {
+    testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
     assert_eq!(browser.get("/manual/reference/openapi.json").status, 200);
@@ -87,6 +89,7 @@ fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> {
+    testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
     let console = server.addresses().admin.context("the console listens")?;
     let browser = Chromium::start().await?;

@@ -85,7 +85,7 @@ impl Organisation {
     /// Whether slixmpp logs in at the second server.
     fn slixmpp(&self, name: &str, password: &str) -> Result<bool> {
         let server = &self.fleet.servers[1];
-        let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+        let mut python = child::bounded(tools::python()?, TIMEOUT);
         python
             .arg("-B")
             .arg(tools::source("clients/slixmpp/log_in.py"))

@@ -18,7 +18,12 @@ with sqlite3.connect(sys.argv[1]) as shop:
     shop.executemany("INSERT INTO users VALUES (?, ?)", [(it, it[::-1]) for it in ["o'brien", "alice", " <b>"]])
 "#;
     let file = directory.join("shop.db");
-    child::run(child::bounded("python3", TIMEOUT).arg("-").arg(&file), SCRIPT)?;
+    child::run(
+        child::bounded(tests::support::tools::python()?, TIMEOUT)
+            .arg("-")
+            .arg(&file),
+        SCRIPT,
+    )?;
     Ok(format!("sqlite:{}", file.display()))
 }
 

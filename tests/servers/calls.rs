@@ -164,7 +164,7 @@ impl Machine {
         for name in names {
             self.0.home().add_account(name, PASSWORD)?;
         }
-        let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+        let mut python = child::bounded(tools::python()?, TIMEOUT);
         python.arg("-B").arg(tools::source("servers/call.py")).args(names);
         python
             .env("PYTHONPATH", tools::source("clients/slixmpp"))

@@ -101,7 +101,7 @@ impl Samba {
             .arg(READER_PASSWORD);
         provision.arg(serde_json::to_string(&PEOPLE)?).arg(SECRET);
         block_in_place(|| child::run(&mut provision, PROVISION))
-            .context("Debian's packages of Samba are needed: `cargo xtask test` installs them")?;
+            .context("Debian's packages of Samba are needed: `cargo xtask test --full` installs them")?;
         samba.restart().await?;
         Ok(samba)
     }
@@ -156,7 +156,7 @@ impl Directory for Samba {
     async fn restart(&mut self) -> Result<()> {
         self.stop();
         let log = self.file("log");
-        let mut command = Command::new("/usr/sbin/samba");
+        let mut command = Command::new(testenv::programs::find("samba")?);
         // A single process leaves nothing behind when it is killed.
         command.args(["--foreground", "--no-process-group", "--debug-stdout", "--model=single"]);
         command.arg("--configfile").arg(self.file("smb.conf"));

@@ -95,7 +95,7 @@ impl Slapd {
         let further = (0..people).map(|number| person(&format!("p{number}"), "Person", &number.to_string()));
         let people: String = further.chain(named).collect();
         fs::write(&ldif, format!("{ENTRIES}userPassword: {READER_PASSWORD}\n{people}"))?;
-        let mut add = child::bounded("/usr/sbin/slapadd", START_TIMEOUT);
+        let mut add = child::bounded(testenv::programs::find("slapadd")?, START_TIMEOUT);
         add.arg("-q").arg("-f").arg(&file).arg("-l").arg(&ldif);
         block_in_place(|| child::run(&mut add, ""))
             .context("Debian's package slapd is needed: `cargo xtask test` installs it")?;
@@ -156,7 +156,7 @@ impl Directory for Slapd {
 
     async fn restart(&mut self) -> Result<()> {
         let (path, began) = (self.directory.path(), Instant::now());
-        let mut command = Command::new("/usr/sbin/slapd");
+        let mut command = Command::new(testenv::programs::find("slapd")?);
         // With a debug level, it stays in the foreground.
         command
             .arg("-f")

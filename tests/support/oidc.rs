@@ -39,11 +39,11 @@ impl Provider {
         ensure!(!redirect_uris.is_empty(), "the client needs a redirect URI");
         let port = ports::free()?;
         let settings = json!({
-            "packages": tools::installed("clients")?,
+            "packages": tools::javascript()?,
             "port": port,
             "client": { "client_id": CLIENT_ID, "client_secret": CLIENT_SECRET, "redirect_uris": redirect_uris },
         });
-        let mut command = Command::new(tools::installed("clients/node")?);
+        let mut command = Command::new(tools::javascript()?.join("node"));
         command.arg(tools::source("support/oidc_provider.mjs"));
         let log = NamedTempFile::with_prefix("oidc.")?;
         let process = Guarded::spawn(command.arg(settings.to_string()), log.path())?;
@@ -102,7 +102,7 @@ impl Provider {
 
     fn control(&self, command: &str, arguments: &Value) -> Result<String> {
         let url = format!("http://127.0.0.1:{}/control/{command}", self.port);
-        let mut curl = child::bounded("curl", COMMAND_TIMEOUT);
+        let mut curl = child::bounded(testenv::Prerequisite::Utilities.program("curl")?, COMMAND_TIMEOUT);
         curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "*"]);
         child::run(curl.args(["--data-binary", "@-", &url]), &arguments.to_string())
     }

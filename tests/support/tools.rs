@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use testenv::{Prerequisite, programs};
 
 /// Build directory of this test binary, for example `target/debug`.
 fn build_directory() -> Result<PathBuf> {
@@ -29,20 +30,28 @@ pub fn example(name: &str) -> Result<PathBuf> {
     let path = build_directory()?.join("examples").join(name);
     present(
         path,
-        &format!("run `cargo build -p tests --example {name}`, or run the tests with `cargo xtask test`"),
+        &format!(
+            "run `cargo build -p tests --features e2e --example {name}`, or run the tests with `cargo xtask test`"
+        ),
     )
 }
 
-/// A tool installed by `cargo xtask test`, in `HEARTH_TEST_TOOLS` or `target/tools`.
+/// The Python interpreter that has the client libraries.
+pub fn python() -> Result<PathBuf> {
+    Prerequisite::Python.require()?;
+    installed("python/bin/python")
+}
+
+/// The directory with `node` and `node_modules`.
+pub fn javascript() -> Result<PathBuf> {
+    Prerequisite::JavaScript.require()?;
+    installed("clients")
+}
+
+/// A file that `cargo xtask test` has installed under `target/tools`.
 pub fn installed(name: impl AsRef<Path>) -> Result<PathBuf> {
-    let tools = match std::env::var_os("HEARTH_TEST_TOOLS") {
-        Some(path) => PathBuf::from(path),
-        None => build_directory()?
-            .parent()
-            .context("target/debug has a parent")?
-            .join("tools"),
-    };
-    present(tools.join(name), "run `cargo xtask test`, which installs it")
+    const HINT: &str = "run `cargo xtask test [--full]`, which installs the test tools";
+    present(programs::tools_directory().context(HINT)?.join(name), HINT)
 }
 
 /// A source file of this package.

@@ -178,13 +178,22 @@ fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Resu
         }
         Kind::Postgres => {
             let arguments = ["--inserts", "--no-owner", "--no-privileges", database.url()];
-            ("", child::run(Command::new("pg_dump").args(arguments), "")?)
+            (
+                "",
+                child::run(
+                    Command::new(testenv::Prerequisite::Postgres.program("pg_dump")?).args(arguments),
+                    "",
+                )?,
+            )
         }
         Kind::Mysql => {
             let (name, socket) = database.url().split_once("?socket=").context("a socket")?;
             let name = name.rsplit('/').next().context("a name")?;
             let arguments = ["--compact", "--hex-blob", "--user=root", "--socket", socket, name];
-            let dump = child::run(Command::new("mariadb-dump").args(arguments), "")?;
+            let dump = child::run(
+                Command::new(testenv::Prerequisite::MariaDb.program("mariadb-dump")?).args(arguments),
+                "",
+            )?;
             ("SET foreign_key_checks = 0;\n", dump)
         }
     };

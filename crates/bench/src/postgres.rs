@@ -11,7 +11,6 @@ use tempfile::TempDir;
 
 /// User for PostgreSQL, which refuses to run as root. Its package creates this user.
 const USER: &str = "postgres";
-const PROGRAMS: &str = "/usr/lib/postgresql";
 
 /// A server in a temporary directory.
 pub(crate) struct Postgres {
@@ -98,16 +97,15 @@ impl Postgres {
     }
 }
 
-/// Program directory of the newest installed version.
+/// Directory of the server's programs.
 fn programs() -> anyhow::Result<PathBuf> {
-    let versions = std::fs::read_dir(PROGRAMS).into_iter().flatten().flatten();
-    let number = |name: &std::ffi::OsStr| name.to_str()?.parse::<u32>().ok();
-    let newest = versions.filter_map(|entry| number(&entry.file_name())).max();
-    let newest = newest.context(
-        "PostgreSQL is not installed: install it, name another by --postgres, or leave the \
+    let mut directories = testenv::programs::host_directories().into_iter();
+    directories
+        .find(|directory| ["initdb", "vacuumdb"].iter().all(|name| directory.join(name).is_file()))
+        .context(
+            "PostgreSQL is not installed: install it, name another by --postgres, or leave the \
          trial out by --without-postgres",
-    )?;
-    Ok(Path::new(PROGRAMS).join(newest.to_string()).join("bin"))
+        )
 }
 
 fn command(programs: &Path, name: &str, directory: &Path) -> anyhow::Result<Command> {

@@ -1,6 +1,6 @@
 //! Real databases for tests: an empty one for each test.
 //!
-//! PostgreSQL and MariaDB come from Debian's packages. They run as an unprivileged user in a temporary directory and
+//! PostgreSQL and MariaDB run as an unprivileged user in a temporary directory and
 //! listen only on a socket in it. They end with the process that started them, even if it is killed.
 //!
 //! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select other binaries, as `cargo xtask test-databases` does.
@@ -15,8 +15,11 @@ mod postgres;
 mod replicated;
 mod server;
 mod session;
+mod unprivileged;
 
 use std::fmt;
+
+use testenv::Prerequisite;
 
 pub use fresh::{AccountsLock, TestDatabase, fresh};
 pub use postgres::copy_postgres;
@@ -38,6 +41,16 @@ pub enum Kind {
 impl Kind {
     /// All kinds of database.
     pub const ALL: [Self; 3] = [Self::Sqlite, Self::Postgres, Self::Mysql];
+
+    /// The server software that this kind needs.
+    #[must_use]
+    pub const fn prerequisite(self) -> Option<Prerequisite> {
+        match self {
+            Self::Sqlite => None,
+            Self::Postgres => Some(Prerequisite::Postgres),
+            Self::Mysql => Some(Prerequisite::MariaDb),
+        }
+    }
 
     /// Environment variable with the URL of a server that runs already. Its user must be allowed to create databases.
     #[must_use]

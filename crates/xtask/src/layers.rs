@@ -59,6 +59,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("certificates", Layer(9)),
     ("checks", Layer(10)),
     ("hearth", Layer(11)),
+    ("testenv", Tool),
     ("testkit", Tool),
     ("testkit_ops", Tool),
     ("bench", Tool),

@@ -4,11 +4,9 @@ use crate::child::{self, Child};
 use crate::ports::{answers, free_address};
 use anyhow::Context as _;
 use std::net::SocketAddr;
-use std::path::Path;
 use tempfile::TempDir;
 
-/// Path of the program in Debian's package.
-const PROGRAM: &str = "/usr/sbin/nginx";
+const PROGRAM: &str = "nginx";
 
 /// A server in a temporary directory, as one process.
 pub(super) struct Nginx {
@@ -20,7 +18,7 @@ pub(super) struct Nginx {
 
 /// Returns whether nginx is on this machine.
 pub(super) fn is_installed() -> bool {
-    Path::new(PROGRAM).exists()
+    testenv::programs::find(PROGRAM).is_ok()
 }
 
 impl Nginx {
@@ -30,7 +28,7 @@ impl Nginx {
         let configuration = directory.path().join("nginx.conf");
         std::fs::write(&configuration, configuration_text(address))?;
         std::fs::create_dir(directory.path().join("files"))?;
-        let mut command = child::command(Path::new(PROGRAM), None)?;
+        let mut command = child::command(&testenv::programs::find(PROGRAM)?, None)?;
         command.arg("-p").arg(directory.path()).arg("-c").arg(&configuration);
         let mut child = Child::start(command.args(["-e", "stderr"]))?;
         child.wait_until(|| answers(address)).context("nginx did not start")?;

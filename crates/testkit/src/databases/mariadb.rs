@@ -1,44 +1,60 @@
-//! MariaDB from Debian's package `mariadb-server`.
+//! MariaDB server and client commands.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use testenv::Prerequisite;
 
 use super::server::Instance;
 use super::{Durability, mysql};
 
-pub(super) const SERVER: &str = "/usr/sbin/mariadbd";
 /// Leaves the time of writing to disk to the kernel. Otherwise each new table waits for the disk several times.
 pub(super) const NO_SYNC: &str = "--innodb-flush-method=nosync";
+/// The same for table definitions and the DDL log, which are written outside InnoDB.
+const NO_DDL_SYNC: &str = "--debug-no-sync";
 
 /// Creates the data directory. Returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
-    ensure!(
-        Path::new(SERVER).exists(),
-        "MariaDB is not installed: apt-get install mariadb-server"
-    );
     let data = format!("--datadir={}", instance.data.display());
     if !instance.has("mysql") {
-        let mut install = instance.command(Path::new("mariadb-install-db"));
+        let mut install = instance.command(&program("mariadb-install-db")?);
         install.args([
             "--no-defaults",
             "--auth-root-authentication-method=normal",
             "--skip-test-db",
         ]);
         install
-            .args(["--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0", NO_SYNC])
+            .args([
+                "--skip-name-resolve",
+                "--innodb-flush-log-at-trx-commit=0",
+                NO_SYNC,
+                NO_DDL_SYNC,
+            ])
             .arg(&data)
             .arg(private_tmpdir(instance));
         Instance::run(install)?;
     }
-    Ok(server_command(Path::new(SERVER), instance, durability))
+
+    let mut server = server_command(&program("mariadbd")?, instance, durability);
+    if durability == Durability::Relaxed {
+        server.arg(NO_DDL_SYNC);
+    }
+    Ok(server)
+}
+
+pub(super) fn program(name: &str) -> Result<PathBuf> {
+    Prerequisite::MariaDb.program(name)
 }
 
 /// The command that runs a server, with the options that MariaDB and MySQL share.
 pub(super) fn server_command(program: &Path, instance: &Instance, durability: Durability) -> Command {
     let mut server = instance.command(program);
-    server.args(["--no-defaults", "--max-connections=300"]);
+    server.args([
+        "--no-defaults",
+        "--max-connections=1000",
+        "--table-definition-cache=4000",
+    ]);
     match instance.port {
         Some(port) => server.arg("--bind-address=127.0.0.1").arg(format!("--port={port}")),
         None => server.arg("--skip-networking"),
@@ -60,16 +76,16 @@ pub(super) fn private_tmpdir(instance: &Instance) -> String {
 }
 
 /// The command that checks whether the server accepts connections.
-pub(super) fn ping(instance: &Instance) -> Command {
-    let mut ping = Command::new(mysql::program("mysqladmin").unwrap_or_else(|| "mariadb-admin".into()));
+pub(super) fn ping(instance: &Instance) -> Result<Command> {
+    let mut ping = Command::new(mysql::program("mysqladmin").map_or_else(|| program("mariadb-admin"), Ok)?);
     ping.args(["--no-defaults", "--user=root", "ping"])
         .arg(format!("--socket={}", socket(instance)));
-    ping
+    Ok(ping)
 }
 
 /// The command that runs statements.
-pub(super) fn client(instance: &Instance, sql: &str) -> Command {
-    let mut client = Command::new(mysql::program("mysql").unwrap_or_else(|| "mariadb".into()));
+pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
+    let mut client = Command::new(mysql::program("mysql").map_or_else(|| program("mariadb"), Ok)?);
     client.args([
         "--no-defaults",
         "--user=root",
@@ -79,7 +95,7 @@ pub(super) fn client(instance: &Instance, sql: &str) -> Command {
         sql,
     ]);
     client.arg(format!("--socket={}", socket(instance)));
-    client
+    Ok(client)
 }
 
 pub(super) fn url(instance: &Instance) -> String {

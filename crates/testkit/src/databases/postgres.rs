@@ -1,4 +1,4 @@
-//! PostgreSQL from Debian's package `postgresql`.
+//! PostgreSQL server and client commands.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use testenv::Prerequisite;
 
 use super::Durability;
 use super::server::Instance;
@@ -34,7 +35,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
     match instance.port {
         // A killed server would leave files in /dev/shm.
         Some(_) => settings.push("dynamic_shared_memory_type=mmap"),
-        None => settings.push("max_connections=300"),
+        None => settings.push("max_connections=600"),
     }
     server.args(["-p", &port(instance)]);
     if durability == Durability::Relaxed {
@@ -47,12 +48,12 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
 }
 
 /// The command that checks whether the server accepts connections.
-pub(super) fn ping(instance: &Instance) -> Command {
-    let mut ping = Command::new(program("pg_isready").unwrap_or_default());
+pub(super) fn ping(instance: &Instance) -> Result<Command> {
+    let mut ping = Command::new(program("pg_isready")?);
     ping.arg("-h")
         .arg(&instance.directory)
         .args(["-p", &port(instance), "-U", "postgres", "-d", "postgres"]);
-    ping
+    Ok(ping)
 }
 
 /// The command that runs statements.
@@ -113,18 +114,10 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Path of a program in `HEARTH_TEST_POSTGRES_BIN`, or else of the newest installed version.
+/// Path of a program in `HEARTH_TEST_POSTGRES_BIN`, or else on the search path.
 pub(super) fn program(name: &str) -> Result<PathBuf> {
     if let Some(directory) = std::env::var_os("HEARTH_TEST_POSTGRES_BIN") {
         return Ok(Path::new(&directory).join(name));
     }
-    let newest = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let newest = newest
-        .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
-        .max();
-    let version = newest.context("PostgreSQL is not installed: apt-get install postgresql")?;
-    Ok(Path::new("/usr/lib/postgresql")
-        .join(version.to_string())
-        .join("bin")
-        .join(name))
+    Prerequisite::Postgres.program(name)
 }

@@ -1,9 +1,9 @@
-//! Databases that outlive a server, and a pooler: all from Debian's packages, on ports of the loopback address.
+//! Databases that outlive a server, and a pooler, on ports of the loopback address.
 
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::server::Instance;
 use super::{Durability, Kind, Server, mariadb, postgres};
@@ -108,7 +108,7 @@ pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
          pool_mode = {mode}\ndefault_pool_size = {size}\nserver_round_robin = 1\n"
     );
     fs::write(&file, settings)?;
-    let mut command = instance.command(Path::new("/usr/sbin/pgbouncer"));
+    let mut command = instance.command(&testenv::programs::find("pgbouncer")?);
     command.arg(file);
     let mut server = Server::supervise(Kind::Postgres, instance, &command)?;
     server.resume()?;
@@ -132,7 +132,7 @@ impl Galera {
         for (member, [port, ..]) in ports.into_iter().enumerate() {
             let instance = Instance::on_port(Kind::Mysql, port)?;
             mariadb::prepare(&instance, Durability::Relaxed)?;
-            let mut command = instance.command(Path::new(mariadb::SERVER));
+            let mut command = instance.command(&mariadb::program("mariadbd")?);
             command.arg(format!(
                 "--defaults-file={}",
                 instance.directory.join("my.cnf").display()
@@ -168,6 +168,7 @@ impl Galera {
             .ports
             .map(|[_, replication, ..]| format!("127.0.0.1:{replication}"));
         let members = if is_founder { String::new() } else { members.join(",") };
+        let provider = galera_provider()?;
         let server = &mut self.servers[member];
         let instance = &server.instance;
         let (directory, data, socket) = (
@@ -179,7 +180,7 @@ impl Galera {
             "[mysqld]\ndatadir = {data}\nsocket = {socket}\npid-file = {directory}/pid\ntmpdir = {directory}\n\
              bind-address = 127.0.0.1\nport = {port}\nskip-name-resolve\nbinlog_format = ROW\n\
              innodb_autoinc_lock_mode = 2\ninnodb_flush_log_at_trx_commit = 2\ninnodb_flush_method = nosync\n\
-             innodb_log_file_size = 16M\nwsrep_on = ON\nwsrep_provider = /usr/lib/galera/libgalera_smm.so\n\
+             innodb_log_file_size = 16M\nwsrep_on = ON\nwsrep_provider = {provider}\n\
              wsrep_cluster_address = gcomm://{members}\nwsrep_node_name = member{member}\n\
              wsrep_node_address = 127.0.0.1:{replication}\nwsrep_sst_receive_address = 127.0.0.1:{copy}\n\
              wsrep_provider_options = \"gmcast.listen_addr=tcp://127.0.0.1:{replication};\
@@ -189,4 +190,13 @@ impl Galera {
         server.resume()?;
         server.wait_for(STATE, "Synced")
     }
+}
+
+/// Finds the Galera library where Debian, Fedora and MariaDB's own packages put it.
+fn galera_provider() -> Result<String> {
+    ["lib/galera", "lib64/galera", "lib64/galera-4"]
+        .into_iter()
+        .map(|directory| format!("/usr/{directory}/libgalera_smm.so"))
+        .find(|library| Path::new(library).exists())
+        .context("Galera is not installed: run `cargo xtask test --full`")
 }

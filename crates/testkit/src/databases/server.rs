@@ -2,14 +2,14 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
+use super::unprivileged::UnprivilegedUser;
 use super::{Kind, mariadb, mysql, postgres};
 
 /// Timeout for a start, which takes a second or two on an idle machine.
@@ -48,22 +48,18 @@ pub(super) struct Instance {
     /// Data directory: inside `directory`, or a permanent one elsewhere.
     pub(super) data: PathBuf,
     /// The user to run as, if we are root: these servers refuse to run as root.
-    user: Option<User>,
+    user: Option<UnprivilegedUser>,
     pub(super) network: Option<Network>,
     /// Port on the loopback address, if it listens there.
     pub(super) port: Option<u16>,
-}
-
-struct User {
-    uid: u32,
-    gid: u32,
 }
 
 /// Shell script that supervises the server: starts and stops it on command. When the pipe closes, because the owner is
 /// done or dead, it ends the server and removes its directory. `$1` is the directory, the rest the command.
 const SUPERVISOR: &str = r#"
 directory=$1; shift
-signal() { [ -n "$server" ] && kill -"$1" "$server" $(cat "/proc/$server/task/$server/children") 2>/dev/null; }
+children() { cat "/proc/$server/task/$server/children" 2>/dev/null || pgrep -P "$server" 2>/dev/null; }
+signal() { [ -n "$server" ] && kill -"$1" "$server" $(children) 2>/dev/null; }
 stop() { signal CONT; [ -n "$server" ] && kill -"$HEARTH_STOP_SIGNAL" "$server" 2>/dev/null; wait "$server" 2>/dev/null; server=; }
 while read -r command; do
   case $command in
@@ -177,7 +173,7 @@ impl Server {
     pub fn query(&self, sql: &str) -> Result<String> {
         let output = match self.kind {
             Kind::Postgres => postgres::client(&self.instance, sql)?,
-            _ => mariadb::client(&self.instance, sql),
+            _ => mariadb::client(&self.instance, sql)?,
         }
         .output()?;
         ensure!(
@@ -202,7 +198,7 @@ impl Server {
     pub fn resume(&mut self) -> Result<()> {
         self.command("start", "started")?;
         let deadline = Instant::now() + START_TIMEOUT;
-        while !self.is_ready() {
+        while !self.is_ready()? {
             ensure!(
                 Instant::now() < deadline,
                 "{} does not start: see {}",
@@ -254,13 +250,13 @@ impl Server {
         Ok(())
     }
 
-    fn is_ready(&self) -> bool {
+    fn is_ready(&self) -> Result<bool> {
         let mut ping = match self.kind {
-            Kind::Postgres => postgres::ping(&self.instance),
-            _ => mariadb::ping(&self.instance),
+            Kind::Postgres => postgres::ping(&self.instance)?,
+            _ => mariadb::ping(&self.instance)?,
         };
         ping.stdout(Stdio::null()).stderr(Stdio::null());
-        ping.status().is_ok_and(|status| status.success())
+        Ok(ping.status()?.success())
     }
 
     /// Everything that the server has logged.
@@ -286,20 +282,22 @@ impl Instance {
     }
 
     fn new(kind: Kind, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
-        let user = match kind {
-            Kind::Sqlite => bail!("SQLite has no server"),
-            Kind::Postgres => "postgres",
-            Kind::Mysql => "mysql",
-        };
-        let user = if is_root()? { Some(User::find(user)?) } else { None };
+        kind.prerequisite().context("SQLite has no server")?.require()?;
         // Always in /tmp, whatever TMPDIR says: the path of a socket must be short.
         let directory = tempfile::Builder::new().prefix("hearth-db-").tempdir_in("/tmp")?.keep();
         if let Some(data) = data {
             std::fs::create_dir_all(data).with_context(|| format!("making {}", data.display()))?;
         }
+        let tools = testenv::programs::tools_directory();
+        let needed: Vec<&Path> = tools
+            .as_deref()
+            .into_iter()
+            .chain(data.and_then(Path::parent))
+            .collect();
+        let user = UnprivilegedUser::if_root(&needed)?;
         if let Some(user) = &user {
             for path in [Some(directory.as_path()), data].into_iter().flatten() {
-                chown(path, Some(user.uid), Some(user.gid)).context("changing the owner of the directory")?;
+                user.take_ownership(path)?;
             }
         }
         Ok(Self {
@@ -318,15 +316,10 @@ impl Instance {
 
     /// A command that runs as the server's user.
     pub(super) fn command(&self, program: &Path) -> Command {
-        let Some(user) = &self.user else {
-            return Command::new(program);
-        };
-        let mut command = Command::new("setpriv");
-        command
-            .arg(format!("--reuid={}", user.uid))
-            .arg(format!("--regid={}", user.gid));
-        command.args(["--clear-groups", "--"]).arg(program);
-        command
+        match &self.user {
+            Some(user) => user.command(program),
+            None => Command::new(program),
+        }
     }
 
     /// Runs a command to completion.
@@ -342,27 +335,6 @@ impl Instance {
         );
         Ok(())
     }
-}
-
-fn is_root() -> Result<bool> {
-    Ok(id(&["-u"])? == 0)
-}
-
-impl User {
-    fn find(name: &str) -> Result<Self> {
-        Ok(Self {
-            uid: id(&["-u", name])?,
-            gid: id(&["-g", name])?,
-        })
-    }
-}
-
-fn id(args: &[&str]) -> Result<u32> {
-    let output = Command::new("id").args(args).output().context("running id")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    text.trim()
-        .parse()
-        .with_context(|| format!("there is no such user: id {args:?}"))
 }
 
 fn copy_directory(from: &Path, to: &Path) -> Result<()> {

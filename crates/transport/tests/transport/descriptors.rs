@@ -23,14 +23,15 @@ impl Drop for Server {
 
 #[test]
 fn listener_recovers_after_running_out_of_descriptors() {
-    let child = Command::new("prlimit")
-        .args(["--nofile=128:128", std::env::current_exe().unwrap().to_str().unwrap()])
+    let child = Command::new("sh")
+        .args(["-c", r#"ulimit -n 128 && exec "$0" "$@""#])
+        .arg(std::env::current_exe().unwrap())
         .args(["--exact", "descriptors::child_process", "--ignored", "--nocapture"])
         .env(CHILD, "1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .spawn();
-    let Ok(child) = child else { return };
+        .spawn()
+        .unwrap();
     let mut server = Server(child);
     let mut input = server.0.stdin.take().unwrap();
     let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines();

@@ -170,7 +170,7 @@ async fn obsolete_versions_and_weak_ciphers_are_refused() {
 /// Result of the server's handshake with `openssl s_client` and these options.
 async fn openssl(options: &[&str]) -> Result<(Io, transport::TlsInfo), TlsError> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut child = tokio::process::Command::new("openssl")
+    let mut child = tokio::process::Command::new(testenv::Prerequisite::Utilities.program("openssl").unwrap())
         .args(["s_client", "-connect", &listener.local_addr().unwrap().to_string()])
         // Without this, OpenSSL's own security level would refuse these options.
         .args(options.iter().map(|option| match *option {

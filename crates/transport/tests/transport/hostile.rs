@@ -79,7 +79,7 @@ proptest! {
 #[tokio::test]
 async fn renegotiation_is_refused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let child = Command::new("openssl")
+    let mut child = Command::new(testenv::Prerequisite::Utilities.program("openssl").unwrap())
         .args([
             "s_client",
             "-tls1_2",
@@ -90,8 +90,8 @@ async fn renegotiation_is_refused() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
-        .spawn();
-    let Ok(mut child) = child else { return };
+        .spawn()
+        .unwrap();
     let mut keyboard = child.stdin.take().unwrap();
     let (socket, _) = listener.accept().await.unwrap();
     let (mut io, info) = in_time(server().accept(socket)).await.unwrap();

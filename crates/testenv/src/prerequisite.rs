@@ -1,0 +1,107 @@
+//! External software that the default test tier uses, and how a test is skipped without it.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+
+use crate::programs;
+
+/// Set while `cargo xtask test` runs the tests of plain `cargo test`, which must not use any prerequisite.
+pub const HERMETIC_VARIABLE: &str = "HEARTH_TEST_HERMETIC";
+
+/// Names a directory with one file per unavailable prerequisite, called [`Prerequisite::id`]. Skipped tests append their
+/// names to it.
+pub const SKIPS_VARIABLE: &str = "HEARTH_TEST_SKIPS";
+
+/// Software that `cargo xtask test` finds on the host or unpacks under `target/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prerequisite {
+    /// The PostgreSQL server and its client programs.
+    Postgres,
+    /// The MariaDB server and its client programs.
+    MariaDb,
+    /// Chromium, chromedriver and certutil.
+    Browser,
+    /// curl and openssl.
+    Utilities,
+    /// Python with third-party client libraries.
+    Python,
+    /// Node.js with third-party client libraries and axe-core.
+    JavaScript,
+    /// Converse.js.
+    WebClient,
+    /// The manual, rendered by mdBook.
+    Manual,
+}
+
+impl Prerequisite {
+    /// Every prerequisite, in installation order.
+    pub const ALL: [Self; 8] = [
+        Self::Postgres,
+        Self::MariaDb,
+        Self::Browser,
+        Self::Utilities,
+        Self::Python,
+        Self::JavaScript,
+        Self::WebClient,
+        Self::Manual,
+    ];
+
+    /// Short name, usable as a file name.
+    #[must_use]
+    pub const fn id(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgres",
+            Self::MariaDb => "mariadb",
+            Self::Browser => "browser",
+            Self::Utilities => "utilities",
+            Self::Python => "python",
+            Self::JavaScript => "javascript",
+            Self::WebClient => "web-client",
+            Self::Manual => "manual",
+        }
+    }
+
+    /// Declares that the calling test needs this prerequisite.
+    ///
+    /// If `cargo xtask test` could not provide it, this records the test as skipped and exits the process. That ends only
+    /// the calling test, because nextest runs each in a process of its own.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the test is part of plain `cargo test`.
+    pub fn require(self) -> Result<()> {
+        ensure!(
+            std::env::var_os(HERMETIC_VARIABLE).is_none(),
+            "plain `cargo test` must pass without {self:?}: give this test an `ignore` attribute, so that only \
+             `cargo xtask test` runs it"
+        );
+        let Some(directory) = std::env::var_os(SKIPS_VARIABLE) else {
+            return Ok(());
+        };
+        let list = Path::new(&directory).join(self.id());
+        if !list.exists() {
+            return Ok(());
+        }
+
+        let line = format!(
+            "{} {}\n",
+            std::env::var("NEXTEST_BINARY_ID")?,
+            std::env::var("NEXTEST_TEST_NAME")?
+        );
+        File::options().append(true).open(list)?.write_all(line.as_bytes())?;
+        std::process::exit(0)
+    }
+
+    /// [Requires](Self::require) this prerequisite and returns the path of one of its programs.
+    ///
+    /// # Errors
+    ///
+    /// Also fails if the program is not installed.
+    pub fn program(self, name: &str) -> Result<PathBuf> {
+        self.require()?;
+        programs::find(name)
+    }
+}

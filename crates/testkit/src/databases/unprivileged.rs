@@ -1,0 +1,66 @@
+//! Runs database servers as `nobody` when the tests run as root, which PostgreSQL refuses.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use nix::unistd::{Uid, User};
+
+/// The user `nobody`, who exists even where no database package has been installed.
+pub(super) struct UnprivilegedUser {
+    user: User,
+    /// Lets the server reach a checkout in a private directory such as `/root`.
+    capability: Option<&'static str>,
+}
+
+impl UnprivilegedUser {
+    /// Returns the user, with the least privilege that reaches `directories`, or `None` if this process is not root.
+    pub(super) fn if_root(directories: &[&Path]) -> Result<Option<Self>> {
+        if !Uid::effective().is_root() {
+            return Ok(None);
+        }
+        let user = User::from_name("nobody")?.context("the user nobody does not exist")?;
+
+        // Containers usually have the second capability but not the first.
+        for capability in [None, Some("dac_read_search"), Some("dac_override")] {
+            let candidate = Self {
+                user: user.clone(),
+                capability,
+            };
+            if directories.iter().all(|directory| candidate.can_enter(directory)) {
+                return Ok(Some(candidate));
+            }
+        }
+        bail!("setpriv is missing, or the user nobody cannot read target/: run this as an ordinary user")
+    }
+
+    fn can_enter(&self, directory: &Path) -> bool {
+        let outcome = self.command(Path::new("ls")).arg(directory).output();
+        outcome.is_ok_and(|output| output.status.success())
+    }
+
+    /// A command that runs `program` as this user.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("setpriv");
+        command.arg(format!("--reuid={}", self.user.uid));
+        command.arg(format!("--regid={}", self.user.gid));
+        if let Some(capability) = self.capability {
+            command.arg(format!("--inh-caps=+{capability}"));
+            command.arg(format!("--ambient-caps=+{capability}"));
+            // Without this bit, access(2) ignores capabilities.
+            command.arg("--securebits=+no_setuid_fixup");
+        }
+        command.args(["--clear-groups", "--"]).arg(program);
+        command
+    }
+
+    /// Recursive, because a persistent data directory may have been created by another user.
+    pub(super) fn take_ownership(&self, directory: &Path) -> Result<()> {
+        let mut chown = Command::new("chown");
+        chown
+            .arg("-R")
+            .arg(format!("{}:{}", self.user.uid, self.user.gid))
+            .arg(directory);
+        super::server::Instance::run(chown)
+    }
+}
