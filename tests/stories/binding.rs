@@ -206,9 +206,7 @@ async fn suspended(server: &Server, account: &Jid, resource: &str) -> Lost {
     let lost = SmClient::enable(server.client(account, resource).await).await.cut();
     let session = server.router.directory().find(&lost.jid);
     let session = session.expect("the stream can be resumed");
-    while session.stats.is_connected() {
-        tokio::task::yield_now().await;
-    }
+    testkit::wait::until(|| !session.stats.is_connected()).await;
     lost
 }
 

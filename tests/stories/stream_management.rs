@@ -180,9 +180,7 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
         let ended = SystemClock.now_micros();
         let session = server.router.directory().find(&lost.jid);
         let session = session.expect("the stream can be resumed");
-        while session.stats.is_connected() {
-            tokio::task::yield_now().await;
-        }
+        testkit::wait::until(|| !session.stats.is_connected()).await;
 
         let (mut received, expected) = if resumes {
             (lost.resume(&server).await.all().await, vec![2, 3])

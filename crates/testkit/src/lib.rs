@@ -22,5 +22,6 @@ pub mod test_servers;
 pub mod tokens;
 pub mod traces;
 pub mod uploads;
+pub mod wait;
 pub mod web_client;
 pub mod wire;

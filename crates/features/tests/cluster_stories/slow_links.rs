@@ -23,9 +23,7 @@ async fn many_acknowledgements_leave_room_for_a_carbon() {
     let before = cluster.frames();
     juliet.skips();
     juliet.acknowledges();
-    while cluster.frames() == before {
-        tokio::task::yield_now().await;
-    }
+    testkit::wait::until(|| cluster.frames() > before).await;
     juliet.sends(TO_ROMEO).await;
     cluster.set_window(None);
     cluster.settle().await;

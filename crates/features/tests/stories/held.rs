@@ -307,9 +307,7 @@ async fn a_message_is_held_before_it_is_acknowledged() {
     let mut paris = harness.client("paris@localhost/x").await.with_acknowledgements();
     let chat = format!("<message type='chat' to='{JULIET}'>{BODY}</message>");
     paris.sends_at_once(&chat).await;
-    while paris.handled() == 0 {
-        tokio::task::yield_now().await;
-    }
+    testkit::wait::until(|| paris.handled() > 0).await;
     assert_eq!(held(&harness).await, 1);
 }
 
