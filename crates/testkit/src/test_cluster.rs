@@ -9,6 +9,7 @@ use std::{collections::HashMap, path::Path, sync::Arc};
 
 use fake_network::{Endpoint, FakeNetwork};
 use router::{Router, SessionEntry};
+use sqlx::{Connection as _, Executor as _, SqliteConnection};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -25,7 +26,7 @@ pub struct ClusterHarness {
     pub(crate) rooms: RoomTable,
     /// One for each node, in their order.
     pub(crate) room_features: Vec<Arc<RoomFeature>>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl ClusterHarness {
@@ -56,7 +57,7 @@ impl ClusterHarness {
             network,
             rooms: RoomTable::default(),
             room_features,
-            _dir: dir,
+            dir,
         }
     }
 
@@ -210,6 +211,18 @@ impl ClusterHarness {
         self.network.state.lock().withdrawals_delayed = withdrawals_delayed;
     }
 
+    /// Runs `work` while holding the database's write lock, so that no harness can commit. Reads are not affected.
+    ///
+    /// # Panics
+    /// If the database cannot be locked.
+    pub async fn without_commits(&self, work: impl Future<Output = ()>) {
+        let url = database_url(self.dir.path());
+        let mut holder = SqliteConnection::connect(&url).await.expect("the database exists");
+        holder.execute("BEGIN IMMEDIATE").await.expect("the write lock is free");
+        work.await;
+        holder.execute("ROLLBACK").await.expect("the transaction is open");
+    }
+
     /// Limits the frames that wait for each link. As in a real cluster, senders are told to pause from half of it on.
     pub fn set_window(&self, frames: Option<u32>) {
         self.network.state.lock().window = frames;
@@ -254,7 +267,11 @@ impl ClusterHarness {
 }
 
 async fn harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
-    let url = format!("sqlite:{}", dir.join("hearth.db").display());
+    let url = database_url(dir);
     let node = u16::try_from(node).expect("there are few nodes");
     Harness::at(&url, node, Arc::clone(feature) as _).await
+}
+
+fn database_url(dir: &Path) -> String {
+    format!("sqlite:{}", dir.join("hearth.db").display())
 }

@@ -80,11 +80,12 @@ async fn an_owner_that_is_expelled_during_a_commit_leaves_the_messages_to_the_ne
     } = room_without_limits().await;
     let mut alice = alice.with_acknowledgements();
     let router = &cluster.harness(1).router;
-    send(&mut alice, 0..1).await;
-    while router.storage().diagnostics().queue().rows == 0 {
-        tokio::task::yield_now().await;
-    }
-    cluster.expel(1).await;
+    let expulsion = async {
+        send(&mut alice, 0..1).await;
+        testkit::wait::until(|| router.storage().diagnostics().queue().rows > 0).await;
+        cluster.expel(1).await;
+    };
+    cluster.without_commits(expulsion).await;
     router.storage().log().flush().await.expect("the database works");
     cluster.settle().await;
     assert_eq!(
