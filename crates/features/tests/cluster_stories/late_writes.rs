@@ -90,6 +90,54 @@ async fn messages_received_before_a_node_rejoined_are_not_sent_again() {
     assert_eq!(ids(&mut juliet), [""; 0]);
 }
 
+#[tokio::test]
+async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats_nothing() {
+    let (cluster, mut juliet, late) = received_but_not_written().await;
+    reconnect(&cluster, 2, &juliet).await;
+    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    write(&cluster, late).await;
+
+    // Node 1 answers requests again, but the acknowledgement is still queued.
+    cluster.heal(2, 1);
+    cluster.harness(2).router.replay_to_any(&juliet.session.account).await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+}
+
+#[tokio::test]
+async fn messages_acknowledged_after_a_move_and_a_lost_connection_are_not_sent_again() {
+    for moves_again in [false, true] {
+        let cluster = ClusterHarness::open(4).await;
+        without_archive(&cluster);
+        let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+        let late = unacknowledged(&cluster).await;
+        assert_eq!(late.len(), 1);
+
+        let mut juliet = cluster.resume(&juliet, 2, 3).await;
+        reconnect(&cluster, 3, &juliet).await;
+        if moves_again {
+            juliet = cluster.resume(&juliet, 3, 4).await;
+        }
+        assert_eq!(ids(&mut juliet), ["1"]);
+        juliet.acknowledges();
+        cluster.settle().await;
+
+        write(&cluster, late).await;
+        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0], "moves again: {moves_again}");
+    }
+}
+
+/// The client loses its connection, and resumes its stream after the other nodes have released its rows.
+async fn reconnect(cluster: &ClusterHarness, node: u64, client: &Client) {
+    cluster.harness(node).router.on_disconnected(&client.session);
+    cluster.settle().await;
+    client.session.set_connected();
+}
+
 /// Juliet at node 2 has acknowledged a message. Node 1 wrote it late and does not get the acknowledgement.
 async fn acknowledged_and_written_late() -> (ClusterHarness, Client) {
     let (cluster, juliet, late) = acknowledged_but_not_written().await;
