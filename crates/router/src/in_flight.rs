@@ -60,6 +60,8 @@ struct InFlightMessage {
     /// Locked while other nodes are being asked. No session has the row through this lock yet, and another node may
     /// still deliver it.
     is_locked: bool,
+    /// The origins may have released the row while its session had no connection (`peers::late_acks`).
+    is_orphaned: bool,
     /// Size of the message, if known.
     bytes: u64,
 }
@@ -269,6 +271,7 @@ impl InFlight {
         for (row, origins) in state.duplicates.remove(&session).unwrap_or_default() {
             let entry = state.rows.entry(row).or_default();
             entry.add_local(session);
+            entry.is_orphaned |= !origins.is_empty();
             origins.into_iter().for_each(|origin| entry.add_origin(origin));
         }
     }
@@ -366,6 +369,11 @@ impl InFlight {
     /// Whether any session has the row, as far as this node knows.
     pub(crate) fn is_known(&self, row: LogId) -> bool {
         self.state.lock().rows.contains_key(&row)
+    }
+
+    /// Whether the row is in flight here although the nodes that sent it may no longer track it.
+    pub(crate) fn is_orphaned(&self, row: LogId) -> bool {
+        self.state.lock().rows.get(&row).is_some_and(|entry| entry.is_orphaned)
     }
 
     /// Whether a session of this node has the row.

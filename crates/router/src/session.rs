@@ -341,9 +341,8 @@ impl Session {
     /// Records that the client has acknowledged the message of this row. If the message came from another node, that
     /// node gets a notice once the acknowledgement is in the database.
     pub fn release_message(&self, id: LogId) {
-        for origin in self.account.in_flight().acknowledge(id, self.generation) {
-            self.cluster_state.send_acknowledged(origin, &self.account, id);
-        }
+        self.cluster_state
+            .release_acknowledged(&self.account, self.generation, id);
     }
 
     /// Records that the client has a connection: a new one, or one that continues its stream.

@@ -200,20 +200,23 @@ impl ClusterState {
         });
     }
 
-    /// Notifies the node that wrote a row of this account that a client has acknowledged the row.
-    pub(crate) fn send_acknowledged(self: &Arc<Self>, (node, generation): (u64, u64), account: &Account, row: LogId) {
-        let frame = Frame::RowsReleased {
-            account: account.jid.as_str(),
-            rows: vec![row.raw()],
-            generation,
-            outcome: MessageOutcome::Acknowledged,
-        };
-        self.send_later(DelayedFrame {
-            node,
-            frame: frame::encode(&frame),
-            acknowledged: Some(Acknowledged::of(account, row)),
-            announces_rows: false,
-        });
+    /// Releases a row that the client of a local session has acknowledged, and notifies the nodes that sent it here.
+    pub(crate) fn release_acknowledged(self: &Arc<Self>, account: &Account, session: u64, row: LogId) {
+        let stays_blocked = self.block_if_orphaned(account, row);
+        for (node, generation) in account.in_flight().acknowledge(row, session) {
+            let frame = Frame::RowsReleased {
+                account: account.jid.as_str(),
+                rows: vec![row.raw()],
+                generation,
+                outcome: MessageOutcome::Acknowledged,
+            };
+            self.send_later(DelayedFrame {
+                node,
+                frame: frame::encode(&frame),
+                acknowledged: (!stays_blocked).then(|| Acknowledged::of(account, row)),
+                announces_rows: false,
+            });
+        }
     }
 
     fn send_later(self: &Arc<Self>, delayed: DelayedFrame) {

@@ -6,6 +6,9 @@
 //!
 //! That node may be cut off or declared dead, and still write the row because its database is slow. Then the row is
 //! blocked here for [`LATE_WRITE_TIMEOUT`], so that nobody sends it again. After that it is deleted once more.
+//!
+//! The same applies to an *orphaned* row, whose session lost its connection and was resumed. The nodes that sent the row
+//! released it at the disconnect, so they neither protect it from a replay nor relay the acknowledgement to its writer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,6 +44,16 @@ impl Acknowledged {
 }
 
 impl ClusterState {
+    /// Protects an acknowledged row against a late write if it is orphaned, and returns whether it is. Must be called
+    /// before the row is released.
+    pub(super) fn block_if_orphaned(&self, account: &Account, row: LogId) -> bool {
+        let is_orphaned = account.in_flight().is_orphaned(row);
+        if is_orphaned {
+            self.retry_acks(vec![Acknowledged::of(account, row)]);
+        }
+        is_orphaned
+    }
+
     /// Deletes rows whose nodes cannot be notified, now and again after [`LATE_WRITE_TIMEOUT`].
     pub(super) fn retry_acks(&self, rows: Vec<Acknowledged>) {
         if rows.is_empty() {

@@ -207,6 +207,9 @@ impl Router {
             // If the row was not written yet, the acknowledgement found nothing on the other node. Here it is written
             // after the row.
             self.storage().log().acknowledge(account.id, rows.clone());
+            for row in rows.clone() {
+                self.cluster_state().block_if_orphaned(&account, row);
+            }
         }
         if outcome == MessageOutcome::Disconnected {
             account.set_has_waiting(true);
