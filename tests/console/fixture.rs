@@ -33,7 +33,7 @@ impl Fixture {
     }
 
     pub(crate) async fn start_on(kind: Kind) -> Result<Self> {
-        let database = databases::fresh(kind).await?;
+        let database = databases::migrated(kind).await?;
         let home = home()?.with("HEARTH_DATABASE__URL", database.url());
         Self::over(home, Some(database))
     }

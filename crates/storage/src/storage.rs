@@ -92,6 +92,19 @@ impl Storage {
         Ok(risks)
     }
 
+    /// Applies pending migrations and disconnects, without recording a clock checkpoint or a database epoch.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Storage::open`] if the database is unreachable or its schema is incompatible.
+    #[crate::boxed]
+    pub async fn migrate(options: &Options) -> Result<(), StorageError> {
+        let db = Db::connect(options).await?;
+        let outcome = migrate::run(&db, options.clock.now_micros()).await;
+        db.close().await;
+        outcome
+    }
+
     /// Connects, migrates the tables (one process at a time) and starts the writer of the message log.
     #[crate::boxed]
     pub async fn open(options: &Options) -> Result<Self, StorageError> {

@@ -1,4 +1,5 @@
-//! Real databases for tests: an empty one for each test.
+//! Real databases for tests: each test gets its own, either empty ([`fresh()`]) or with the current schema
+//! ([`migrated()`]).
 //!
 //! PostgreSQL and MariaDB run as an unprivileged user in a temporary directory and
 //! listen only on a socket in it. They end with the process that started them, even if it is killed.
@@ -10,7 +11,9 @@
 
 mod fresh;
 mod mariadb;
+mod migrated;
 mod mysql;
+mod mysql_pool;
 mod postgres;
 mod replicated;
 mod server;
@@ -22,6 +25,7 @@ use std::fmt;
 use testenv::Prerequisite;
 
 pub use fresh::{AccountsLock, TestDatabase, fresh};
+pub use migrated::{copy_sqlite_template, migrated};
 pub use postgres::copy_postgres;
 pub use replicated::{Galera, PostgresPair, start_pgbouncer};
 pub use server::{Durability, Network, Server};

@@ -96,7 +96,7 @@ impl Server {
     /// # Panics
     /// If it does not start.
     pub async fn with(setup: Setup) -> Self {
-        let database = databases::fresh(setup.database.unwrap_or_else(chosen))
+        let database = databases::migrated(setup.database.unwrap_or_else(chosen))
             .await
             .expect("a fresh database");
         Self::open(&Arc::new(database), 0, setup, true).await

@@ -267,6 +267,9 @@ impl ClusterHarness {
 }
 
 async fn harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
+    crate::databases::copy_sqlite_template(&dir.join("hearth.db"))
+        .await
+        .expect("the template is copied");
     let url = database_url(dir);
     let node = u16::try_from(node).expect("there are few nodes");
     Harness::at(&url, node, Arc::clone(feature) as _).await

@@ -35,7 +35,7 @@ impl ServerCluster {
     /// # Panics
     /// If one does not start.
     pub async fn with(count: u16, setup: impl Fn() -> Setup) -> Self {
-        let database = databases::fresh(chosen()).await.expect("a fresh database");
+        let database = databases::migrated(chosen()).await.expect("a fresh database");
         let (database, cluster) = (Arc::new(database), Arc::new(ClusterHarness::standalone(0).await));
         let mut servers = Vec::new();
         for node in 1..=count {

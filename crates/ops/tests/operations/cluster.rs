@@ -35,7 +35,7 @@ pub(crate) async fn fixture(kind: databases::Kind) -> ClusterFixture {
 }
 
 async fn fixture_with(kind: databases::Kind, pins: Pins) -> ClusterFixture {
-    let database = databases::fresh(kind).await.unwrap();
+    let database = databases::migrated(kind).await.unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
     let live = Arc::new(FakeCluster::default());
     let base = crate::Fixture::on(storage, Arc::new(SystemClock)).await.with(|parts| {

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{Durability, Kind, Server};
 
-/// A database for one test. Dropping it deletes the database.
+/// A database for one test. Dropping it deletes the database, unless it belongs to a pool.
 pub struct TestDatabase {
     kind: Kind,
     url: String,
@@ -22,17 +22,24 @@ enum Cleanup {
     Directory {
         _directory: TempDir,
     },
-    /// In a server that other test processes use too.
     Database {
         kind: Kind,
         server: String,
         name: String,
     },
-    /// In this process's own server, which is deleted as a whole.
+    /// Leased from a pool, which cleans it before its next use.
     Nothing,
 }
 
 impl TestDatabase {
+    pub(super) fn leased(kind: Kind, url: String) -> Self {
+        Self {
+            kind,
+            url,
+            cleanup: Cleanup::Nothing,
+        }
+    }
+
     /// The URL, as in the configuration file.
     #[must_use]
     pub fn url(&self) -> &str {
@@ -70,7 +77,7 @@ pub struct AccountsLock {
 
 /// Creates an empty database.
 pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
-    let Some(variable) = kind.variable() else {
+    if kind == Kind::Sqlite {
         let directory = tempfile::Builder::new().prefix("hearth-sqlite-").tempdir()?;
         let url = format!("sqlite:{}", directory.path().join("data/hearth.db").display());
         return Ok(TestDatabase {
@@ -78,17 +85,27 @@ pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
             url,
             cleanup: Cleanup::Directory { _directory: directory },
         });
-    };
+    }
+    create(kind, "").await
+}
+
+/// Creates a database on a server. `options` end the `CREATE DATABASE` statement.
+pub(super) async fn create(kind: Kind, options: &str) -> Result<TestDatabase> {
     let name = unused_name();
-    let shared = std::env::var(variable).ok();
-    let server = shared.clone().map_or_else(|| own_server(kind), Ok)?;
-    execute(kind, &server, format!("CREATE DATABASE {name}")).await?;
-    let url = in_database(&server, &name)?;
-    let cleanup = match shared {
-        Some(server) => Cleanup::Database { kind, server, name },
-        None => Cleanup::Nothing,
-    };
-    Ok(TestDatabase { kind, url, cleanup })
+    let server = server_url(kind)?;
+    execute(kind, &server, format!("CREATE DATABASE {name} {options}")).await?;
+    Ok(TestDatabase {
+        kind,
+        url: in_database(&server, &name)?,
+        cleanup: Cleanup::Database { kind, server, name },
+    })
+}
+
+/// The server that the test run shares, or else one that belongs to this process.
+pub(super) fn server_url(kind: Kind) -> Result<String> {
+    kind.prerequisite().context("SQLite has no server")?.require()?;
+    let shared = kind.variable().and_then(|variable| std::env::var(variable).ok());
+    shared.map_or_else(|| own_server(kind), Ok)
 }
 
 impl Drop for TestDatabase {
@@ -119,7 +136,7 @@ fn own_server(kind: Kind) -> Result<String> {
     server.as_ref().map(Server::url).map_err(|error| anyhow!("{error}"))
 }
 
-async fn execute(kind: Kind, url: &str, statement: String) -> Result<()> {
+pub(super) async fn execute(kind: Kind, url: &str, statement: String) -> Result<()> {
     match kind {
         Kind::Sqlite => {
             let options: sqlx::sqlite::SqliteConnectOptions = url.parse()?;
@@ -151,14 +168,19 @@ async fn remove(kind: Kind, server: &str, name: &str) -> Result<()> {
     }
     let options: sqlx::mysql::MySqlConnectOptions = server.parse()?;
     let mut connection = options.disable_statement_logging().connect().await?;
+    kill_mysql_connections(&mut connection, name).await?;
+    close_mysql(connection).await;
+    execute(kind, server, format!("DROP DATABASE IF EXISTS {name}")).await
+}
+
+pub(super) async fn kill_mysql_connections(connection: &mut MySqlConnection, database: &str) -> Result<()> {
     let connections = sqlx::query("SELECT id FROM information_schema.processlist WHERE db = ?");
-    for row in connections.bind(name).fetch_all(&mut connection).await? {
+    for row in connections.bind(database).fetch_all(&mut *connection).await? {
         let id: i64 = row.try_get_unchecked(0)?;
         // The connection may have ended meanwhile.
         let _ = connection.execute(AssertSqlSafe(format!("KILL {id}"))).await;
     }
-    close_mysql(connection).await;
-    execute(kind, server, format!("DROP DATABASE IF EXISTS {name}")).await
+    Ok(())
 }
 
 /// Ignores the result, because MySQL may hang up before the driver has sent its TLS `close_notify`.
@@ -175,7 +197,7 @@ fn unused_name() -> String {
 }
 
 /// The URL of another database on the same server.
-fn in_database(server: &str, name: &str) -> Result<String> {
+pub(super) fn in_database(server: &str, name: &str) -> Result<String> {
     let (scheme, rest) = server.split_once("://").context("the server's URL has no scheme")?;
     let (address, parameters) = rest
         .split_once('?')

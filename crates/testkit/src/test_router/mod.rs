@@ -56,7 +56,11 @@ impl Harness {
 
     async fn in_new_folder(settings: Settings, bounds: router::Settings, more: Option<Arc<dyn Feature>>) -> Self {
         let dir = tempfile::tempdir().expect("there is a place for temporary files");
-        let url = format!("sqlite:{}", dir.path().join("hearth.db").display());
+        let file = dir.path().join("hearth.db");
+        crate::databases::copy_sqlite_template(&file)
+            .await
+            .expect("the template is copied");
+        let url = format!("sqlite:{}", file.display());
         Self::over(Options::new(url), settings, bounds, Some(dir), more).await
     }
 

@@ -327,7 +327,7 @@ async fn a_change_waits_for_another_process_that_writes() {
 
 #[tokio::test]
 async fn a_sqlite_file_is_accessible_to_its_owner_only() {
-    let g = Fixture::new(Kind::Sqlite).await;
+    let g = Fixture::over(Kind::Sqlite, testkit::databases::fresh(Kind::Sqlite).await.unwrap()).await;
     g.account("juliet").await;
     let file = std::path::PathBuf::from(g.database.url().strip_prefix("sqlite:").unwrap());
     let others = |path: &std::path::Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o077;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use storage::{AccountId, Clock, Credentials, HostId, LogOwner, Options, ScramKeys, Storage, StoredMessage};
-use testkit::databases::{Kind, TestDatabase, fresh};
+use testkit::databases::{Kind, TestDatabase, migrated};
 
 /// 2026-01-01T00:00:00Z.
 pub(crate) const START: i64 = 1_767_225_600_000_000;
@@ -40,7 +40,10 @@ impl Clock for Time {
 
 impl Fixture {
     pub(crate) async fn new(kind: Kind) -> Self {
-        let database = fresh(kind).await.unwrap();
+        Self::over(kind, migrated(kind).await.unwrap()).await
+    }
+
+    pub(crate) async fn over(kind: Kind, database: TestDatabase) -> Self {
         let time = Arc::new(Time(AtomicI64::new(START)));
         let options = Options {
             clock: time.clone(),
