@@ -1,4 +1,4 @@
-//! Claims on a standalone server. `tests/engine/placement.rs` tests them in a cluster.
+//! Claims on a standalone server. `tests/integration/engine/placement.rs` tests them in a cluster.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Caches on a standalone server. `tests/engine` tests the same handles in a cluster.
+//! Caches on a standalone server. `tests/integration/engine` tests the same handles in a cluster.
 
 #![allow(clippy::unwrap_used)]
 

@@ -4,6 +4,7 @@
 mod archive;
 mod blocking;
 mod carbons;
+mod cluster;
 mod delivery;
 mod devices;
 mod disco;

@@ -7,6 +7,7 @@ mod archive;
 mod avatars;
 mod bulk;
 mod bursts;
+mod cluster;
 mod compliance;
 mod discovery;
 mod entering;

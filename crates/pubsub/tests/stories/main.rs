@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod client_software;
+mod cluster;
 mod collections;
 mod copies;
 mod discovery;

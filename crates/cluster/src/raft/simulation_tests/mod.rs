@@ -13,7 +13,7 @@
 mod dead_leader;
 mod history;
 mod network;
-#[path = "../../../tests/simulation/random.rs"]
+#[path = "../../../tests/integration/simulation/random.rs"]
 #[allow(
     dead_code,
     clippy::cast_possible_truncation,

@@ -1,0 +1,22 @@
+//! Runs `bench archive` with a small archive in real servers. Checks that every query finds its messages, never the speed.
+
+use crate::support::{BENCH, server};
+use std::process::Command;
+
+/// Number of queries, on two databases.
+const QUERIES: usize = 2 * 12;
+
+#[test]
+fn every_query_finds_its_messages() {
+    let mut bench = Command::new(BENCH);
+    bench.args(["archive", "--rows", "2000", "--pages", "2", "--server-bin"]);
+    let output = bench.arg(server()).output().unwrap();
+    let table = String::from_utf8(output.stdout).unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{table}{errors}");
+    assert!(!table.contains("failed"), "{table}{errors}");
+    for figure in ["CPU µs each", "last one ms"] {
+        let lines = table.lines().filter(|line| line.trim_start().starts_with(figure));
+        assert_eq!(lines.count(), QUERIES, "{figure}\n{table}");
+    }
+}

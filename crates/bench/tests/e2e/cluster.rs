@@ -1,0 +1,147 @@
+//! Runs a small `bench cluster` with real servers on a real PostgreSQL. Checks that every figure exists, never its
+//! value.
+
+use crate::support::{BENCH, server};
+use std::process::Command;
+
+/// Parts of the table, with their figures and the number of columns that have a value.
+const PARTS: &[(&str, &[(&str, usize)])] = &[
+    ("idle", &[("CPU µs a second", 2)]),
+    ("chat over TLS between nodes, acknowledged, 100/s, no-store", CHAT),
+    ("chat over TLS between nodes, acknowledged, 100/s, kept", CHAT),
+    ("chat over TLS between nodes, saturated", CHAT),
+    ("rooms of 8 people", CHAT),
+    ("1 room of 8 people", CHAT),
+    ("1 room of 8 people", ROOM),
+    (
+        "login over TLS",
+        &[("each second", 2), ("bind p50 µs", 2), ("bind p99 µs", 2)],
+    ),
+    ("session changes in the log, one", LOG),
+    ("session changes in the log, 64", LOG),
+    ("directory", &[("bytes each", 1)]),
+    (
+        "3 logins with 3 contacts each",
+        &[("last one ms", 2), ("CPU µs each", 2)],
+    ),
+    ("kill -9 of a junior", KILLED),
+    ("kill -9 of the senior", KILLED),
+    ("10 clients of a killed node", &[("all back ms", 1), ("p99 µs", 1)]),
+];
+const CHAT: &[(&str, usize)] = &[
+    ("CPU µs each", 2),
+    ("p50 µs", 2),
+    ("p99 µs", 2),
+    ("lost/twice/disordered", 2),
+];
+const ROOM: &[(&str, usize)] = &[
+    ("last recipient ms", 2),
+    ("all joined ms", 2),
+    ("one join ms", 2),
+    ("one leave ms", 2),
+];
+const LOG: &[(&str, usize)] = &[("each second", 2), ("CPU µs each", 2), ("p50 µs", 2), ("p99 µs", 2)];
+const KILLED: &[(&str, usize)] = &[("directories ms", 1), ("last one ms", 1)];
+
+/// Lines of the table that belong to a part.
+fn lines_of<'a>(table: &'a str, part: &str) -> Vec<&'a str> {
+    let lines = table.lines().skip_while(|line| !line.starts_with(part)).skip(1);
+    lines.take_while(|line| line.starts_with("  ")).collect()
+}
+
+/// Number of servers with a value for a figure. Counts the first two columns, not the ratio and the target.
+fn values(lines: &[&str], figure: &str) -> usize {
+    let line = lines.iter().find_map(|line| line.trim_start().strip_prefix(figure));
+    let words = line.unwrap_or_default().split_whitespace();
+    words.take(2).filter(|word| *word != "-").count()
+}
+
+#[test]
+fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
+    let sizes = ["--nodes", "2", "--seconds", "0.5", "--sessions", "8", "--rate", "100"];
+    let more = [
+        "--entries",
+        "20",
+        "--ghosts",
+        "10",
+        "--herd",
+        "10",
+        "--logins",
+        "3",
+        "--contacts",
+        "3",
+        "--server-bin",
+    ];
+    let mut bench = Command::new(BENCH);
+    let output = bench
+        .arg("cluster")
+        .args(sizes)
+        .args(more)
+        .arg(server())
+        .output()
+        .unwrap();
+    let table = String::from_utf8(output.stdout).unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{table}{errors}");
+    assert!(!table.contains("failed"), "{table}{errors}");
+    for (part, figures) in PARTS {
+        let lines = lines_of(&table, part);
+        for (figure, count) in *figures {
+            assert_eq!(values(&lines, figure), *count, "{part}: {figure}\n{table}");
+        }
+        for fates in lines.iter().filter_map(|line| line.trim().strip_prefix("lost")) {
+            let columns = figures.iter().map(|(_, count)| *count).max();
+            assert_eq!(Some(fates.matches("0/0/0").count()), columns, "{part}\n{table}");
+        }
+    }
+}
+
+/// The benchmark fails if a client stays out, or if the others lose a message.
+#[test]
+fn all_clients_of_a_killed_node_come_back_at_once_while_others_chat() {
+    let herd = std::env::var("HEARTH_CLUSTER_HERD").unwrap_or_else(|_| "300".to_owned());
+    let table = run(&["cluster", "--only", "come back", "--herd", &herd]);
+    assert_eq!(
+        values(&lines_of(&table, &format!("{herd} clients")), "all back ms"),
+        1,
+        "{table}"
+    );
+}
+
+#[test]
+fn growth_has_every_figure_for_every_size() {
+    let table = run(&[
+        "growth",
+        "--nodes",
+        "1,2",
+        "--seconds",
+        "0.5",
+        "--accounts",
+        "8",
+        "--idle",
+        "20",
+    ]);
+    let rows: Vec<_> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+    assert_eq!(rows.len(), 10, "{table}");
+    for row in rows {
+        let figures = row.split('|').filter(|cell| cell.trim().parse::<f64>().is_ok());
+        assert_eq!(figures.count(), 2, "{row}");
+    }
+}
+
+/// Runs the benchmark, and returns its table.
+fn run(arguments: &[&str]) -> String {
+    let output = Command::new(BENCH)
+        .args(arguments)
+        .arg("--server-bin")
+        .arg(server())
+        .output()
+        .unwrap();
+    let (table, errors) = (
+        String::from_utf8(output.stdout).unwrap(),
+        String::from_utf8(output.stderr).unwrap(),
+    );
+    println!("{errors}{table}");
+    assert!(output.status.success() && !table.contains("failed"));
+    table
+}

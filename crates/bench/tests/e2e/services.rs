@@ -1,0 +1,58 @@
+//! Runs the scenarios of chat rooms and files between the relay and the load generator. Checks the traffic, never the
+//! speed.
+
+use bench::client::{Accounts, Security, Target};
+use bench::process::Server;
+use bench::relay::Relay;
+use bench::report::Report;
+use bench::scenario::files::Files;
+use bench::scenario::room::Room;
+use bench::scenario::{RunContext, Scenario};
+use bench::scram::client::KeyCache;
+
+fn run_with_relay(scenario: &Scenario) -> anyhow::Result<Report> {
+    let any = "127.0.0.1:0".parse().unwrap();
+    let relay = Relay::bind(any, any, "bench").unwrap();
+    let target = Target {
+        domain: "localhost".to_owned(),
+        addresses: vec![relay.addresses.tls],
+        security: Security::Direct,
+        accounts: Accounts::default(),
+        sources: 4,
+    };
+    let _running = relay.spawn().unwrap();
+    scenario.run(&mut RunContext {
+        target: &target,
+        server: &Server::default(),
+        keys: &mut KeyCache::default(),
+    })
+}
+
+#[test]
+fn everybody_in_a_room_gets_every_message_once() {
+    let room = Room {
+        rooms: 2,
+        occupants: 5,
+        warm_up: 0.05,
+        seconds: 0.2,
+        ..Room::default()
+    };
+    let report = run_with_relay(&Scenario::Room(room)).unwrap();
+    let deliveries = report.deliveries.unwrap();
+    assert!(report.count > 0);
+    assert_eq!(report.latency.total(), report.count);
+    assert!(deliveries.sent >= report.count && deliveries.sent.is_multiple_of(5));
+    let wrong = (deliveries.lost, deliveries.duplicated, deliveries.disordered);
+    assert_eq!(wrong, (0, 0, 0));
+    assert_eq!((report.sessions, report.failed), (10, 0));
+    let times = report.room.unwrap();
+    assert!(times.last_recipients.total() > 0 && times.joins.total() > 0);
+    assert_eq!(times.joins.total(), times.leaves.total());
+}
+
+#[test]
+fn the_relay_names_an_address_for_uploads() {
+    // The relay does not know a server for files, so the address has no host.
+    let error = run_with_relay(&Scenario::Files(Files::default())).unwrap_err();
+    assert!(format!("{error:#}").contains("\"/bench\" is no address"), "{error:#}");
+}

@@ -1,0 +1,55 @@
+//! A copy of the database is not enough to join the cluster, or to get anything from it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use cluster::{MemberStatus, Task, TaskError, TaskTargets};
+use serde::{Deserialize, Serialize};
+
+use crate::engine::nodes::{World, until};
+
+/// Asks a node for a secret, as a new server does that needs the key for the secrets in the database.
+#[derive(Serialize, Deserialize)]
+struct GetSecret;
+
+impl Task for GetSecret {
+    const NAME: &'static str = "test.get_secret";
+    type Answer = String;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_on_a_copy_of_the_database_stays_outside() {
+    let world = World::together(2).await;
+    let told = Arc::new(AtomicUsize::new(0));
+    for node in &world.nodes {
+        let told = Arc::clone(&told);
+        node.tasks.register(move |_, _: GetSecret| {
+            told.fetch_add(1, Ordering::Relaxed);
+            std::future::ready(Ok("sesame".to_owned()))
+        });
+    }
+    let asked = world.nodes[0].cluster().ask(TaskTargets::All, &GetSecret, None).await;
+    assert!(
+        asked.len() == 2 && asked.iter().all(|(_, answer)| answer.is_ok()),
+        "{asked:?}"
+    );
+    let told_to_members = told.load(Ordering::Relaxed);
+
+    // Otherwise the intruder would wait for a group that may work without the database, for 11 minutes.
+    world.set(|settings| settings.database_away_secs = 0);
+    let copy = world.copied().await;
+    let intruder = copy.nodes[0].cluster();
+    let is_refused = |problem: String| problem.contains("does not find this one in its database");
+    until(|| intruder.status().problem.is_some_and(is_refused)).await;
+    until(|| !world.nodes[1].cluster().status().refused.is_empty()).await;
+
+    // When the lease in its copy has ended, it is alone in a cluster of its own.
+    until(|| intruder.status().member_status == MemberStatus::Member).await;
+    assert_eq!(intruder.status().members.len(), 1);
+    let asked = intruder.ask(TaskTargets::All, &GetSecret, None).await;
+    assert_eq!(asked, [(copy.nodes[0].id(), Err(TaskError::Unknown))]);
+    assert_eq!(told.load(Ordering::Relaxed), told_to_members);
+    for node in &world.nodes {
+        assert_eq!(node.cluster().status().members.len(), 2);
+    }
+}

@@ -1,0 +1,147 @@
+//! Placement: a key has one owner, whatever happens to the nodes.
+
+use std::time::Duration;
+
+use cluster::state::CacheId;
+use cluster::{CacheDescription, Claim, MemberStatus, Placed, Placement};
+use futures_util::future::join_all;
+
+use crate::engine::nodes::{World, comes_to, until};
+
+fn placements(world: &World) -> Vec<Placement<String>> {
+    let describe = CacheDescription::UNKNOWN.describe;
+    let nodes = world.nodes.iter();
+    nodes
+        .map(|node| Placement::new(&node.caches, CacheId(3), "rooms", describe))
+        .collect()
+}
+
+fn hall() -> String {
+    "hall".to_owned()
+}
+
+/// Claims a key that no node has.
+async fn claim(rooms: &Placement<String>) -> Claim {
+    match rooms.claim(&hall()).await.unwrap() {
+        Placed::Here(claim) => claim,
+        Placed::AlreadyHere => panic!("this node already has it"),
+        Placed::There(owner) => panic!("node {owner} has it"),
+    }
+}
+
+/// Claims a key again and again until this node gets it.
+async fn claim_when_free(rooms: &Placement<String>) -> Claim {
+    let claiming = async {
+        loop {
+            if let Ok(Placed::Here(claim)) = rooms.claim(&hall()).await {
+                return claim;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), claiming).await.unwrap()
+}
+
+async fn is_lost(claim: &Claim) -> bool {
+    let lost = tokio::time::timeout(Duration::from_secs(30), claim.lost());
+    lost.await.is_ok() && !claim.is_valid()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
+    let world = World::together(3).await;
+    let rooms = placements(&world);
+    for _ in 0..20 {
+        let placed = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
+        let (mut claims, mut told) = (Vec::new(), Vec::new());
+        for (number, placed) in placed.into_iter().enumerate() {
+            match placed {
+                Placed::Here(claim) => claims.push((world.nodes[number].id(), claim)),
+                Placed::There(owner) => told.push(owner),
+                Placed::AlreadyHere => panic!("each node claims once"),
+            }
+        }
+        assert_eq!(claims.len(), 1);
+        let (owner, claim) = claims.remove(0);
+        assert_eq!(told, [owner; 2]);
+        for rooms in &rooms {
+            comes_to(|| rooms.owner(&hall()), Some(owner)).await;
+        }
+        assert!(claim.is_valid());
+        claim.release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_is_free_again_when_its_node_dies() {
+    let mut world = World::together(3).await;
+    let rooms = placements(&world);
+    let dies = (world.senior() + 1) % 3;
+    let first = claim(&rooms[dies]).await;
+    world.kill(dies);
+    let next = claim_when_free(&rooms[(dies + 1) % 3]).await;
+    assert!(next.is_valid() && next.token() > first.token());
+    let other = rooms[(dies + 2) % 3].claim(&hall()).await.unwrap();
+    assert!(matches!(other, Placed::There(owner) if owner == world.nodes[(dies + 1) % 3].id()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
+    let world = World::together(3).await;
+    let rooms = placements(&world);
+    let cut_off = (world.senior() + 1) % 3;
+    let (node, other) = (&world.nodes[cut_off], (cut_off + 1) % 3);
+    let number = node.id();
+    let first = claim(&rooms[cut_off]).await;
+
+    world.freeze(cut_off, Duration::from_secs(9));
+    let next = claim_when_free(&rooms[other]).await;
+    assert!(!first.is_valid());
+    assert!(is_lost(&first).await);
+    assert!(next.is_valid() && next.token() > first.token());
+
+    until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
+    until(|| node.cluster().fence().is_open()).await;
+    assert!(!first.is_valid(), "a lost claim does not come back");
+    drop(first);
+    match rooms[cut_off].claim(&hall()).await.unwrap() {
+        Placed::There(owner) => {
+            assert_eq!(owner, world.nodes[other].id());
+            next.release().await.unwrap();
+            assert!(claim_when_free(&rooms[cut_off]).await.is_valid());
+        }
+        // A busy machine can delay the other node so much that it is cut off as well.
+        Placed::Here(claim) => assert!(!next.is_valid() && claim.token() > next.token()),
+        Placed::AlreadyHere => panic!("the lost claim was dropped"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_that_join_with_the_same_key_keep_one_claim_and_leaving_ends_it() {
+    let world = World::apart(2).await;
+    let rooms = placements(&world);
+    let claims = [claim(&rooms[0]).await, claim(&rooms[1]).await];
+    assert!(
+        claims.iter().all(Claim::is_valid),
+        "standalone servers have owners of their own"
+    );
+
+    world.switch(true).await;
+    // As long as a claim is not published, its node considers itself the owner.
+    until(|| rooms[0].owner(&hall()) == rooms[1].owner(&hall())).await;
+    let owner = rooms[0].owner(&hall()).unwrap();
+    let keeps = usize::from(owner == world.nodes[1].id());
+    let loses = 1 - keeps;
+    assert_eq!(owner, world.nodes[keeps].id());
+    assert!(claims[keeps].is_valid());
+    assert!(is_lost(&claims[loses]).await);
+    let again = rooms[loses].claim(&hall()).await.unwrap();
+    assert!(matches!(again, Placed::There(node) if node == owner));
+
+    world.switch(false).await;
+    assert!(is_lost(&claims[keeps]).await);
+    drop(claims);
+    for rooms in &rooms {
+        assert!(claim(rooms).await.is_valid());
+    }
+}

@@ -1,0 +1,27 @@
+//! The registry of running servers.
+
+use std::time::Duration;
+
+use crate::engine::nodes::World;
+
+/// Their last heartbeat may be on its way when they leave.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_servers_are_not_registered_again() {
+    let world = World::together(3).await;
+    for node in &world.nodes[1..] {
+        node.cluster().stop(Duration::from_secs(30)).await;
+    }
+    // Until the next heartbeat of the remaining server.
+    let mut silent_millis = 0;
+    loop {
+        let registered = world.registered().await;
+        let [remaining] = &registered[..] else {
+            panic!("{registered:?}");
+        };
+        if remaining.silent_millis < silent_millis {
+            break;
+        }
+        silent_millis = remaining.silent_millis;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}

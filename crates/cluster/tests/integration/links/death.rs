@@ -1,0 +1,58 @@
+//! Proofs that a process is gone, and results that are none.
+
+use cluster::NodeId;
+use cluster::link::{LinkSettings, Proof, Purpose};
+use tokio::net::TcpListener;
+
+use crate::links::support::{TestGroup, pair, settings};
+
+#[tokio::test]
+async fn a_closed_port_proves_death_and_a_living_process_does_not() {
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+    let address = two.address();
+    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+    drop(two);
+    one.received
+        .until(|_| !one.links.is_up(NodeId(2), Purpose::Control))
+        .await;
+    // The port closes when the listening task ends, which may take another turn of the runtime.
+    while one.links.prove_dead(address, NodeId(2)).await != Proof::Refused {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn another_process_at_the_address_proves_death() {
+    let group = TestGroup::new();
+    let (one, three) = (group.node(1), group.node(3));
+    let proof = one.links.prove_dead(three.address(), NodeId(2)).await;
+    assert_eq!(proof, Proof::AnotherProcess(NodeId(3)));
+}
+
+#[tokio::test]
+async fn strangers_silence_and_distrusted_refusals_prove_nothing() {
+    let group = TestGroup::new();
+    let one = group.node(1);
+    let stranger = TestGroup::new().node(3);
+    assert_eq!(
+        one.links.prove_dead(stranger.address(), NodeId(2)).await,
+        Proof::Nothing
+    );
+
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = silent.local_addr().unwrap();
+    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+    drop(silent);
+    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Refused);
+
+    let trust_refused = false;
+    let wary = group.node_with(
+        group.identity(4),
+        LinkSettings {
+            trust_refused,
+            ..settings()
+        },
+    );
+    assert_eq!(wary.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+}

@@ -1,0 +1,161 @@
+//! The ordered stream: every message arrives once and in order.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use cluster::link::{LinkEvent, Purpose, SendError};
+use cluster::{Group, NodeId};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
+
+use crate::links::proxy::Proxy;
+use crate::links::support::{ECHO, GROUP, TestGroup, deadline, number, pair};
+
+const CUTS: usize = 200;
+
+/// A second runtime, whose thread has this name.
+fn other_runtime() -> Runtime {
+    let mut runtime = Builder::new_multi_thread();
+    runtime.worker_threads(1).thread_name(OTHER_THREAD).enable_all();
+    runtime.build().unwrap()
+}
+
+const OTHER_THREAD: &str = "other runtime";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections() {
+    let group = TestGroup::new();
+    let other_runtime = other_runtime();
+    let (one, two) = (group.node(1), group.node_handling_at(2, other_runtime.handle()));
+    let to_two = Proxy::cutting(two.address()).await;
+    one.set_peers(&[(2, to_two.address)]);
+    two.set_peers(&[]);
+    one.wait_for_link(2, Purpose::Data).await;
+    let mut sent = 0;
+    while to_two.made.load(Ordering::Relaxed) < CUTS {
+        // More than one connection passes on, so each round has a cut.
+        for _ in 0..200 {
+            let text = format!("{sent:0>200}");
+            one.links.send(NodeId(2), text.clone().into()).unwrap();
+            two.links.send(NodeId(1), text.into()).unwrap();
+            sent += 1;
+        }
+        for node in [&one, &two] {
+            node.received
+                .until(|received| received.data_count() + 200 >= sent)
+                .await;
+        }
+    }
+    to_two.mend();
+    for node in [&one, &two] {
+        node.received.until(|received| received.data_count() >= sent).await;
+        let data = node.received.data.lock();
+        assert_eq!(data.len(), sent);
+        for (index, (_, body)) in data.iter().enumerate() {
+            assert_eq!(body.as_ref(), format!("{index:0>200}").as_bytes());
+        }
+    }
+    assert!(sent > CUTS);
+    // No message moved from one runtime to the other.
+    assert_eq!(two.received.threads.lock().iter().collect::<Vec<_>>(), [OTHER_THREAD]);
+    drop((one, two));
+    other_runtime.shutdown_background();
+}
+
+#[tokio::test]
+async fn a_hanging_peer_fills_its_own_window_and_delays_nothing_else() {
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+    two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
+    let large = Bytes::from(vec![b'x'; 1024 * 1024]);
+    let mut taken = 0;
+    while one.links.send(NodeId(2), large.clone()).is_ok() {
+        taken += 1;
+    }
+    assert_eq!(taken, 32, "the window's bytes");
+    assert_eq!(
+        one.links.send(NodeId(2), large.clone()),
+        Err(SendError::Full(large.clone()))
+    );
+    for count in 0..100 {
+        let answer = one.links.call(NodeId(2), ECHO, number(count), deadline()).await;
+        assert_eq!(answer.unwrap(), number(count));
+    }
+    assert_eq!(two.received.data_count(), 0);
+    two.links.send(NodeId(1), number(1)).unwrap();
+    one.received.until(|received| received.data_count() == 1).await;
+    two.received.data_permits.add_permits(1000);
+    two.received.until(|received| received.data_count() == 32).await;
+}
+
+#[tokio::test]
+async fn messages_that_a_dead_peer_did_not_handle_are_returned_in_order() {
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+    two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
+    for count in 0..10 {
+        one.links.send(NodeId(2), number(count)).unwrap();
+    }
+    let back = one.links.forget(NodeId(2));
+    assert_eq!(back, (0..10).map(number).collect::<Vec<_>>());
+    assert_eq!(one.links.send(NodeId(2), number(0)), Err(SendError::Unknown(number(0))));
+    // The node is still alive and tries to connect, but is refused.
+    two.received
+        .until(|_| !two.links.is_up(NodeId(1), Purpose::Control))
+        .await;
+    assert!(one.links.stats().is_empty());
+    let turned_away = LinkEvent::TurnedAway { node: NodeId(1) };
+    two.received
+        .until(|received| received.events.lock().contains(&turned_away))
+        .await;
+}
+
+#[tokio::test]
+async fn unhandled_messages_are_returned_when_the_links_end() {
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+    one.links.send(NodeId(2), number(0)).unwrap();
+    two.received.until(|received| received.data_count() == 1).await;
+    two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
+    for count in 1..10 {
+        one.links.send(NodeId(2), number(count)).unwrap();
+    }
+    one.links.end();
+    let back = one.links.take_unhandled();
+    let [(NodeId(2), messages)] = &back[..] else {
+        panic!("{back:?}")
+    };
+    let unhandled = (1..10).map(number).collect::<Vec<_>>();
+    assert!(messages.ends_with(&unhandled), "{messages:?}");
+    assert!(one.links.send(NodeId(2), number(10)).is_err());
+}
+
+#[tokio::test]
+async fn a_stream_waits_for_a_common_group_and_then_continues() {
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+    one.links.send(NodeId(2), number(0)).unwrap();
+    two.received.until(|received| received.data_count() == 1).await;
+    let next = Group { epoch: 2, id: 8 };
+    two.links.set_group(Some(next));
+    one.received.until(|_| !one.links.is_up(NodeId(2), Purpose::Data)).await;
+    for count in 1..5 {
+        one.links.send(NodeId(2), number(count)).unwrap();
+    }
+    assert_eq!(
+        one.links.call(NodeId(2), ECHO, number(0), deadline()).await,
+        Err(cluster::link::CallError::OtherGroup)
+    );
+    assert!(
+        one.links
+            .call_any_group(NodeId(2), ECHO, number(0), deadline())
+            .await
+            .is_ok()
+    );
+    assert_eq!(two.received.data_count(), 1, "nothing across groups");
+    assert_ne!(GROUP, next);
+    one.links.set_group(Some(next));
+    two.received.until(|received| received.data_count() == 5).await;
+    let numbers: Vec<_> = two.received.data.lock().iter().map(|(_, body)| body.clone()).collect();
+    assert_eq!(numbers, (0..5).map(number).collect::<Vec<_>>());
+}

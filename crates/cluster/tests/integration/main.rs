@@ -1,0 +1,5 @@
+//! Tests of the public interface: whole clusters in one process, links over loopback, and the lease simulation.
+
+mod engine;
+mod links;
+mod simulation;

@@ -1,8 +1,0 @@
-//! Invariant: at most one group may act at any time.
-
-use crate::world::Violation;
-use crate::worlds::never;
-
-pub(crate) fn at_most_one_group_may_act() {
-    never(|violation| matches!(violation, Violation::TwoGroupsAct(_)));
-}

@@ -1,0 +1,163 @@
+//! Archives and copies of messages when the parties are connected to different servers.
+
+use protocol::ns;
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+use crate::cluster::offline::romeo_and_juliet;
+
+const QUERY: &str = "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>";
+const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
+
+/// Number of results that a client gets for its whole archive.
+async fn archived(client: &mut Client) -> usize {
+    client.skips();
+    client.sends(QUERY).await;
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter(|stanza| stanza.has("result", ns::MAM)).count()
+}
+
+/// What a client has received: `m` is the message itself, `r` a copy of a received one, `s` a copy of a sent one.
+fn received(client: &mut Client) -> String {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter(|stanza| stanza.kind.name() == "message")
+        .map(|stanza| match () {
+            () if stanza.has("received", ns::CARBONS) => 'r',
+            () if stanza.has("sent", ns::CARBONS) => 's',
+            () => 'm',
+        })
+        .collect()
+}
+
+/// A client of Juliet's that gets copies, at this node.
+async fn other(cluster: &ClusterHarness, node: u64, resource: &str, priority: i8) -> Client {
+    let full = format!("juliet@localhost/{resource}");
+    let mut client = cluster.harness(node).client(&full).await;
+    client.sends(ENABLE).await;
+    client
+        .sends(&format!("<presence><priority>{priority}</priority></presence>"))
+        .await;
+    cluster.settle().await;
+    client.skips();
+    client
+}
+
+#[tokio::test]
+async fn an_archive_has_a_message_that_another_node_is_still_writing() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
+    for count in 1..=20 {
+        romeo
+            .sends("<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>")
+            .await;
+        assert_eq!(archived(&mut phone).await, count);
+        assert_eq!(archived(&mut juliet).await, count);
+    }
+}
+
+#[tokio::test]
+async fn an_archive_is_not_read_while_a_node_may_have_more_messages() {
+    let (cluster, mut romeo, _juliet) = romeo_and_juliet(3).await;
+    let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
+    romeo
+        .sends("<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    cluster.cut(3, 1);
+    let session = phone.session.clone();
+    let healing = async {
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(session.inbox.waiting(), 0, "there is no answer yet");
+        cluster.heal(3, 1);
+    };
+    tokio::join!(phone.sends(QUERY), healing);
+    let all = std::iter::from_fn(|| phone.next_stanza());
+    assert_eq!(all.filter(|stanza| stanza.has("result", ns::MAM)).count(), 1);
+}
+
+#[tokio::test]
+async fn clients_at_all_nodes_get_each_message_once() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    juliet.sends("<presence><priority>5</priority></presence>").await;
+    let mut others = [
+        other(&cluster, 1, "one", 0).await,
+        other(&cluster, 2, "two", -1).await,
+        other(&cluster, 3, "three", 0).await,
+    ];
+    juliet.skips();
+    for (message, expected) in [
+        ("type='chat' to='juliet@localhost'", ["m", "r", "r", "r"]),
+        ("type='chat' to='juliet@localhost/three'", ["", "r", "r", "m"]),
+        ("type='headline' to='juliet@localhost/three'", ["", "", "", "m"]),
+    ] {
+        romeo
+            .sends(&format!("<message {message}><body>hi</body></message>"))
+            .await;
+        cluster.settle().await;
+        let mut found = vec![received(&mut juliet)];
+        found.extend(others.iter_mut().map(received));
+        assert_eq!(found, expected, "{message}");
+    }
+    juliet
+        .sends("<message type='chat' to='romeo@localhost'><body>ho</body></message>")
+        .await;
+    cluster.settle().await;
+    assert_eq!(received(&mut juliet), "");
+    assert_eq!(others.each_mut().map(received), ["s", "s", "s"]);
+}
+
+#[tokio::test]
+async fn clients_at_all_nodes_get_a_copy_of_a_message_that_waits() {
+    let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
+    juliet.leaves().await;
+    let mut others = [
+        other(&cluster, 1, "one", -1).await,
+        other(&cluster, 2, "two", -1).await,
+        other(&cluster, 3, "three", -1).await,
+    ];
+    romeo
+        .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    assert_eq!(others.each_mut().map(received), ["r", "r", "r"]);
+    others[2].sends("<presence/>").await;
+    cluster.settle().await;
+    assert_eq!(received(&mut others[2]), "", "the client has a copy");
+}
+
+#[tokio::test]
+async fn a_message_and_its_copies_go_to_a_node_together() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let mut others = [other(&cluster, 2, "one", -1).await, other(&cluster, 2, "two", -1).await];
+    juliet.skips();
+    let before = cluster.frames();
+    romeo
+        .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
+        .await;
+    assert_eq!(
+        cluster.frames() - before,
+        2,
+        "the other frame says that he has written to her"
+    );
+    cluster.settle().await;
+    assert_eq!(received(&mut juliet), "m");
+    assert_eq!(others.each_mut().map(received), ["r", "r"]);
+}
+
+#[tokio::test]
+async fn a_client_with_a_copy_keeps_it_when_the_node_of_the_other_one_dies() {
+    let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
+    let mut other = other(&cluster, 3, "other", -1).await;
+    romeo
+        .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    assert_eq!(received(&mut other), "r");
+    drop(juliet);
+    cluster.kill(2).await;
+    cluster.settle().await;
+    other.sends("<presence/>").await;
+    cluster.settle().await;
+    assert_eq!(received(&mut other), "");
+}

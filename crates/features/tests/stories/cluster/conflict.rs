@@ -1,0 +1,271 @@
+//! A full JID has one session in the whole cluster.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    net::{Ipv4Addr, SocketAddr},
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+};
+
+use protocol::{Condition, StreamCondition};
+use router::{ClientInfo, ConflictPolicy, InboxEvent, Router, Session};
+use testkit::{test_cluster::ClusterHarness, test_router::jid};
+
+use crate::cluster::offline::ids;
+
+const FULL: &str = "romeo@localhost/orchard";
+
+fn client_info() -> ClientInfo {
+    ClientInfo {
+        address: SocketAddr::from((Ipv4Addr::LOCALHOST, 5222)),
+        is_encrypted: true,
+        page_origin: None,
+        tls: None,
+        mechanism: "SCRAM-SHA-256",
+        id: Box::default(),
+        software: None,
+        device: None,
+        bound_at_micros: 0,
+        credentials_version: 0,
+        revocations_version: 0,
+        is_bind2: false,
+    }
+}
+
+/// Plays a session's connection: waits for the close request, then ends the session. Returns the reason.
+async fn run_session(harness: Arc<Router>, session: Arc<Session>) -> StreamCondition {
+    let mut arrived = VecDeque::new();
+    loop {
+        if let InboxEvent::Close(error) = poll_fn(|cx| session.inbox.poll(cx, &mut arrived)).await {
+            harness.end(&session, VecDeque::new()).await;
+            return error.condition;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut accounts = Vec::new();
+    for node in 1..=3 {
+        accounts.push(cluster.harness(node).account("romeo@localhost").await);
+    }
+    let binds: Vec<_> = (0..1000_usize)
+        .map(|number| {
+            let harness = cluster.harness(number as u64 % 3 + 1).router.clone();
+            let account = accounts[number % 3].clone();
+            tokio::spawn(async move {
+                match harness
+                    .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick)
+                    .await
+                {
+                    Ok(session) => Some((
+                        harness.clone(),
+                        session.clone(),
+                        tokio::spawn(run_session(harness, session)),
+                    )),
+                    Err(error) => {
+                        assert_eq!(error.condition, Condition::Conflict);
+                        None
+                    }
+                }
+            })
+        })
+        .collect();
+    let mut bound = Vec::new();
+    for bind in binds {
+        bound.extend(bind.await.expect("no bind panics"));
+    }
+    let (mut winners, mut losers) = (Vec::new(), 0);
+    for (harness, session, task) in bound {
+        if harness
+            .directory()
+            .find(&session.jid)
+            .is_some_and(|found| found.generation == session.generation)
+        {
+            winners.push((harness, session, task));
+        } else {
+            assert_eq!(task.await.expect("no session panics"), StreamCondition::Conflict);
+            losers += 1;
+        }
+    }
+    assert_eq!(winners.len(), 1, "{losers} sessions were displaced");
+    let (winner, _, _) = &winners[0];
+    for node in 1..=3 {
+        let harness = &cluster.harness(node).router;
+        let has_session = Arc::ptr_eq(harness, winner);
+        assert_eq!(harness.directory().len(), usize::from(has_session));
+        assert_eq!(
+            harness.remote_sessions(&jid("romeo@localhost")).len(),
+            usize::from(!has_session)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_session_on_another_node_stays_with_policy_refuse() {
+    let cluster = ClusterHarness::open(2).await;
+    let romeo = cluster.harness(1).online(FULL).await;
+    let account = cluster.harness(2).account("romeo@localhost").await;
+    let harness = &cluster.harness(2).router;
+    let refused = harness
+        .bind(&account, jid(FULL), client_info(), ConflictPolicy::Refuse)
+        .await;
+    assert_eq!(
+        refused.map(|_| ()).map_err(|error| error.condition),
+        Err(Condition::Conflict)
+    );
+    romeo.leaves().await;
+    assert!(
+        harness
+            .bind(&account, jid(FULL), client_info(), ConflictPolicy::Refuse)
+            .await
+            .is_ok()
+    );
+}
+
+#[tokio::test]
+async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() {
+    let cluster = ClusterHarness::open(2).await;
+    let account = cluster.harness(1).account("romeo@localhost").await;
+    let first = &cluster.harness(1).router;
+    let session = first
+        .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick)
+        .await
+        .expect("the resource is free");
+    let task = tokio::spawn(run_session(first.clone(), session));
+    let account = cluster.harness(2).account("romeo@localhost").await;
+    let second = &cluster.harness(2).router;
+    let session = second
+        .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick)
+        .await
+        .expect("the policy displaces the other session");
+    assert!(first.directory().is_empty());
+    assert_eq!(task.await.expect("no session panics"), StreamCondition::Conflict);
+    assert_eq!(first.remote_sessions(&account.jid)[0].generation, session.generation);
+}
+
+#[tokio::test]
+async fn a_message_for_a_cancelled_login_goes_to_the_next_session() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    let mut juliet = harness.online("juliet@localhost/balcony").await.with_acknowledgements();
+    let account = harness.account("romeo@localhost").await;
+    {
+        let bind = harness
+            .router
+            .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
+        let mut bind = pin!(bind);
+        let is_pending = poll_fn(|cx| Poll::Ready(bind.as_mut().poll(cx).is_pending())).await;
+        assert!(is_pending, "the cluster has not decided yet");
+        juliet
+            .sends(&format!(
+                "<message type='chat' id='1' to='{FULL}'><body>hi</body></message>"
+            ))
+            .await;
+    }
+    cluster.settle().await;
+    let mut romeo = harness.client(FULL).await;
+    romeo.sends("<presence/>").await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut romeo), ["1"]);
+}
+
+#[tokio::test]
+async fn the_session_limit_of_an_account_counts_all_nodes() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut clients = Vec::new();
+    for number in 0..10 {
+        clients.push(
+            cluster
+                .harness(number % 2 + 1)
+                .client(&format!("romeo@localhost/{number}"))
+                .await,
+        );
+    }
+    let account = cluster.harness(1).account("romeo@localhost").await;
+    let harness = &cluster.harness(1).router;
+    let refused = harness
+        .bind(
+            &account,
+            jid("romeo@localhost/more"),
+            client_info(),
+            ConflictPolicy::Kick,
+        )
+        .await;
+    assert_eq!(
+        refused.map(|_| ()).map_err(|error| error.condition),
+        Err(Condition::ResourceConstraint)
+    );
+}
+
+#[tokio::test]
+async fn a_login_above_the_session_limit_replaces_a_session_without_a_connection_on_another_node() {
+    let cluster = ClusterHarness::open(2).await;
+    let (first, second) = (&cluster.harness(1).router, &cluster.harness(2).router);
+    let account = cluster.harness(1).account("romeo@localhost").await;
+    let mut sessions = Vec::new();
+    for number in 0..10 {
+        let full = jid(&format!("romeo@localhost/{number}"));
+        let bound = first.bind(&account, full, client_info(), ConflictPolicy::Refuse).await;
+        let session = bound.expect("there is room");
+        tokio::spawn(run_session(first.clone(), session.clone()));
+        sessions.push(session);
+    }
+    first.on_disconnected(&sessions[3]);
+
+    let account = cluster.harness(2).account("romeo@localhost").await;
+    let mut refusals = Vec::new();
+    for resource in ["more", "too many"] {
+        let full = jid(&format!("romeo@localhost/{resource}"));
+        let bound = second.bind(&account, full, client_info(), ConflictPolicy::Refuse).await;
+        refusals.push(bound.err().map(|error| error.condition));
+    }
+    assert_eq!(refusals, [None, Some(Condition::ResourceConstraint)]);
+    let left = first.directory().sessions("romeo@localhost");
+    assert!(left.len() == 9 && left.iter().all(|session| session.jid != sessions[3].jid));
+}
+
+#[tokio::test]
+async fn a_login_above_the_session_limit_leaves_the_account_offline() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut clients = Vec::new();
+    for number in 0..10 {
+        let full = format!("romeo@localhost/{number}");
+        clients.push(cluster.harness(1).client(&full).await);
+    }
+    let account = cluster.harness(2).account("romeo@localhost").await;
+    let harness = &cluster.harness(2).router;
+    let refused = harness
+        .bind(
+            &account,
+            jid("romeo@localhost/more"),
+            client_info(),
+            ConflictPolicy::Kick,
+        )
+        .await;
+    assert_eq!(
+        refused.map(|_| ()).map_err(|error| error.condition),
+        Err(Condition::ResourceConstraint)
+    );
+    assert!(!harness.directory().has("romeo@localhost"), "it has no session here");
+}
+
+#[tokio::test]
+async fn a_client_that_comes_back_at_once_waits_until_its_old_session_is_withdrawn() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    let romeo = harness.online(FULL).await;
+    cluster.delay_withdrawals(true);
+    romeo.leaves().await;
+    let account = harness.account("romeo@localhost").await;
+    let bind = (harness.router).bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
+    let mut bind = pin!(bind);
+    // Long enough for a refusal, which would need no timeout here.
+    let early = tokio::time::timeout(std::time::Duration::from_millis(200), &mut bind).await;
+    assert!(early.is_err(), "the bind did not wait");
+    cluster.delay_withdrawals(false);
+    assert!(bind.await.is_ok());
+}

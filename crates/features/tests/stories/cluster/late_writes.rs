@@ -1,0 +1,202 @@
+//! A message that a client has received is not sent again, even if a slow node writes it to the log only later.
+
+#![allow(clippy::unwrap_used)]
+
+use std::time::Duration;
+
+use storage::StoredMessage;
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+use crate::cluster::offline::{ids, numbered, romeo_and_juliet, without_archive};
+
+#[tokio::test]
+async fn an_expelled_node_sends_nothing_from_the_log_until_it_rejoins() {
+    let (cluster, mut juliet) = acknowledged_and_written_late().await;
+    cluster.expel(2).await;
+    let harness = &cluster.harness(2).router;
+    harness.replay_to_any(&juliet.session.account).await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+    cluster.heal(2, 1);
+    cluster.join(2).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+}
+
+#[tokio::test]
+async fn acknowledged_messages_leave_the_log_before_the_node_rejoins() {
+    let (cluster, _juliet) = acknowledged_and_written_late().await;
+    cluster.expel(2).await;
+    cluster.heal(2, 1);
+    cluster.leave_undecided(2, u32::MAX);
+    tokio::select! {
+        biased;
+        () = cluster.join(2) => panic!("its sessions are not published yet"),
+        rows = unacknowledged(&cluster) => assert!(rows.is_empty()),
+    }
+}
+
+#[tokio::test]
+async fn messages_acknowledged_before_a_node_left_are_not_sent_again() {
+    let (cluster, mut juliet) = acknowledged_and_written_late().await;
+    cluster.leave(2).await;
+    cluster.heal(2, 1);
+    cluster.join(2).await;
+    cluster.harness(1).router.notify_waiting(&juliet.session.account);
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+    assert!(unacknowledged(&cluster).await.is_empty());
+}
+
+#[tokio::test]
+async fn acknowledged_messages_are_not_sent_again_however_late_they_are_written() {
+    for expelled in [1, 2] {
+        let (cluster, mut juliet, late) = acknowledged_but_not_written().await;
+        cluster.expel(expelled).await;
+        cluster.settle().await;
+        cluster.heal(2, 1);
+        write(&cluster, late.clone()).await;
+        cluster.join(expelled).await;
+        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster.settle().await;
+        // Written once more, later still.
+        write(&cluster, late).await;
+        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0], "{expelled} was expelled");
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60)).await;
+        tokio::time::resume();
+        while !unacknowledged(&cluster).await.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0], "{expelled} was expelled");
+    }
+}
+
+#[tokio::test]
+async fn messages_received_before_a_node_rejoined_are_not_sent_again() {
+    let (cluster, mut juliet, late) = received_but_not_written().await;
+    cluster.expel(2).await;
+    cluster.join(2).await;
+    cluster.settle().await;
+    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    cluster.expel(2).await;
+    cluster.heal(2, 1);
+    cluster.join(2).await;
+    write(&cluster, late).await;
+    cluster.harness(1).router.notify_waiting(&juliet.session.account);
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats_nothing() {
+    let (cluster, mut juliet, late) = received_but_not_written().await;
+    reconnect(&cluster, 2, &juliet).await;
+    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    write(&cluster, late).await;
+
+    // Node 1 answers requests again, but the acknowledgement is still queued.
+    cluster.heal(2, 1);
+    cluster.harness(2).router.replay_to_any(&juliet.session.account).await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+}
+
+#[tokio::test]
+async fn messages_acknowledged_after_a_move_and_a_lost_connection_are_not_sent_again() {
+    for moves_again in [false, true] {
+        let cluster = ClusterHarness::open(4).await;
+        without_archive(&cluster);
+        let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+        let late = unacknowledged(&cluster).await;
+        assert_eq!(late.len(), 1);
+
+        let mut juliet = cluster.resume(&juliet, 2, 3).await;
+        reconnect(&cluster, 3, &juliet).await;
+        if moves_again {
+            juliet = cluster.resume(&juliet, 3, 4).await;
+        }
+        assert_eq!(ids(&mut juliet), ["1"]);
+        juliet.acknowledges();
+        cluster.settle().await;
+
+        write(&cluster, late).await;
+        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0], "moves again: {moves_again}");
+    }
+}
+
+/// The client loses its connection, and resumes its stream after the other nodes have released its rows.
+async fn reconnect(cluster: &ClusterHarness, node: u64, client: &Client) {
+    cluster.harness(node).router.on_disconnected(&client.session);
+    cluster.settle().await;
+    client.session.set_connected();
+}
+
+/// Juliet at node 2 has acknowledged a message. Node 1 wrote it late and does not get the acknowledgement.
+async fn acknowledged_and_written_late() -> (ClusterHarness, Client) {
+    let (cluster, juliet, late) = acknowledged_but_not_written().await;
+    write(&cluster, late).await;
+    (cluster, juliet)
+}
+
+/// Node 1 writes the message to the log.
+async fn write(cluster: &ClusterHarness, late: Vec<StoredMessage>) {
+    for row in late {
+        cluster
+            .harness(1)
+            .router
+            .storage()
+            .log()
+            .append(row)
+            .unwrap()
+            .await
+            .unwrap();
+    }
+}
+
+/// Like [`acknowledged_and_written_late`], before node 1 has written the message.
+async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
+    let (cluster, mut juliet, late) = received_but_not_written().await;
+    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    (cluster, juliet, late)
+}
+
+/// Like [`acknowledged_but_not_written`], before Juliet has acknowledged the message.
+async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    // An archived message would stay in the log.
+    without_archive(&cluster);
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1"]);
+    let late = unacknowledged(&cluster).await;
+    assert_eq!(late.len(), 1);
+    (cluster, juliet, late)
+}
+
+/// Juliet acknowledges the message; node 1 does not get the acknowledgement.
+async fn acknowledge_unnoticed(cluster: &ClusterHarness, juliet: &mut Client) {
+    cluster.cut(2, 1);
+    juliet.acknowledges();
+    cluster.settle().await;
+    assert!(unacknowledged(cluster).await.is_empty());
+}
+
+/// Messages in the log that Juliet has not acknowledged.
+async fn unacknowledged(cluster: &ClusterHarness) -> Vec<StoredMessage> {
+    let harness = cluster.harness(2);
+    let account = harness.account("juliet@localhost").await;
+    harness
+        .router
+        .storage()
+        .log()
+        .undelivered(account.id.into(), None, 10)
+        .await
+        .unwrap()
+}

@@ -1,0 +1,127 @@
+//! RFC 6120 §10.1: messages arrive in order, although their sender, the log and the recipient are at different nodes.
+
+use std::time::Duration;
+
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+use crate::cluster::offline::{ids, numbered, remove_quota, romeo, romeo_and_juliet};
+
+/// Message for whichever client of Juliet's takes messages.
+fn to_juliet(number: usize) -> String {
+    format!("<message type='chat' id='{number}' to='juliet@localhost'><body>{number}</body></message>")
+}
+
+fn numbers(last: usize) -> Vec<String> {
+    (1..=last).map(|number| number.to_string()).collect()
+}
+
+/// Delivers everything until the client has received this many messages.
+async fn receives(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
+    let mut received = ids(client);
+    while received.len() < count {
+        cluster.settle().await;
+        received.extend(ids(client));
+    }
+    received
+}
+
+#[tokio::test]
+async fn new_messages_from_another_node_come_after_all_stored_ones() {
+    const STORED: usize = 450;
+    let cluster = ClusterHarness::open(2).await;
+    remove_quota(&cluster);
+    let mut romeo = romeo(&cluster).await;
+    cluster.harness(1).account("juliet@localhost").await;
+    for number in 1..=STORED {
+        romeo.sends(&to_juliet(number)).await;
+    }
+    cluster.settle().await;
+    let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
+    juliet.sends("<presence/>").await;
+    let (mut received, mut sent) = (ids(&mut juliet), STORED);
+    while received.len() < STORED {
+        for _ in 0..20 {
+            sent += 1;
+            romeo.sends(&to_juliet(sent)).await;
+        }
+        juliet.acknowledges();
+        cluster.settle().await;
+        received.extend(ids(&mut juliet));
+    }
+    let left = sent - received.len();
+    received.extend(receives(&cluster, &mut juliet, left).await);
+    assert_eq!(received, numbers(sent));
+}
+
+#[tokio::test]
+async fn a_new_login_gets_unacknowledged_messages_before_newer_ones_at_any_node() {
+    for node in [1, 2, 3] {
+        let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
+        for number in [1, 2] {
+            romeo.sends(&to_juliet(number)).await;
+        }
+        cluster.settle().await;
+        juliet.drop_connection().await;
+        romeo.sends(&to_juliet(3)).await;
+        let mut juliet = cluster.harness(node).client("juliet@localhost/garden").await;
+        juliet.sends("<presence/>").await;
+        romeo.sends(&to_juliet(4)).await;
+        assert_eq!(receives(&cluster, &mut juliet, 4).await, numbers(4), "at node {node}");
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0], "at node {node}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_gets_at_once_what_waits_at_another_node_for_one_without_a_connection() {
+    let (cluster, mut romeo, mut phone) = romeo_and_juliet(3).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut phone), ["1"]);
+    cluster.harness(2).router.on_disconnected(&phone.session);
+    romeo.sends(&numbered(2)).await;
+    cluster.settle().await;
+    let mut laptop = cluster.harness(3).client("juliet@localhost/laptop").await;
+    laptop.sends("<presence/>").await;
+    assert_eq!(receives(&cluster, &mut laptop, 2).await, ["1", "2"]);
+    phone.session.set_connected();
+    assert_eq!(receives(&cluster, &mut phone, 1).await, ["2"]);
+    for client in [&mut phone, &mut laptop] {
+        client.acknowledges();
+        cluster.settle().await;
+    }
+    for client in [&mut phone, &mut laptop] {
+        assert_eq!(ids(client), [""; 0]);
+    }
+    assert_eq!(romeo.handled(), 2);
+    phone.leaves().await;
+    laptop.leaves().await;
+    cluster.settle().await;
+    let mut tablet = cluster.harness(1).client("juliet@localhost/tablet").await;
+    tablet.sends("<presence/>").await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut tablet), [""; 0]);
+}
+
+/// The second node waits longer for the first one, which still forwards messages, than for the others.
+#[tokio::test]
+async fn a_client_that_moves_twice_gets_its_messages_in_order() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let juliet = cluster.harness(3).online("juliet@localhost/balcony").await;
+    let news = |number: u32| {
+        format!("<message type='headline' id='{number}' to='juliet@localhost/balcony'><body>news</body></message>")
+    };
+    romeo.sends(&news(1)).await;
+    cluster.settle().await;
+    cluster.cut(3, 2);
+    let juliet = cluster.resume(&juliet, 3, 2).await;
+    let mut juliet = cluster.resume(&juliet, 2, 1).await;
+    romeo.sends(&news(2)).await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_millis(1001)).await;
+    tokio::time::resume();
+    cluster.settle().await;
+    cluster.heal(3, 2);
+    assert_eq!(receives(&cluster, &mut juliet, 2).await, numbers(2));
+}

@@ -1,0 +1,169 @@
+//! A node leaves the cluster and rejoins with its sessions. Messages sent meanwhile arrive, in order.
+
+#![allow(clippy::unwrap_used)]
+
+use std::time::Duration;
+
+use router::SessionEntry;
+use testkit::{test_cluster::ClusterHarness, test_router::jid};
+
+use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
+
+#[tokio::test]
+async fn messages_stored_during_an_absence_arrive_before_new_ones() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let mut number = 0;
+    for round in 0..2 {
+        cluster.leave(2).await;
+        for _ in 0..3 {
+            number += 1;
+            romeo.sends(&numbered(number)).await;
+        }
+        cluster.join(2).await;
+        for _ in 0..3 {
+            number += 1;
+            romeo.sends(&numbered(number)).await;
+        }
+        cluster.settle().await;
+        let expected: Vec<_> = (number - 5..=number).map(|it| it.to_string()).collect();
+        assert_eq!(ids(&mut juliet), expected, "round {round}");
+        juliet.acknowledges();
+    }
+}
+
+/// A client gets 200 stored messages at a time.
+#[tokio::test]
+async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
+    for stored in [199, 200, 201, 400] {
+        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+        cluster.leave(2).await;
+        for number in 1..=stored {
+            romeo.sends(&numbered(number)).await;
+        }
+        // Node 2 reads the log only after the new message has told it which row to wait for.
+        cluster.leave_unanswered(1, u32::MAX);
+        cluster.join(2).await;
+        cluster.settle().await;
+        cluster.leave_unanswered(1, 0);
+        romeo.sends(&numbered(stored + 1)).await;
+        let mut received = Vec::new();
+        for _page in 0..4 {
+            cluster.settle().await;
+            received.extend(ids(&mut juliet));
+        }
+        let expected: Vec<_> = (1..=stored + 1).map(|it| it.to_string()).collect();
+        assert_eq!(received, expected, "{stored} stored messages");
+        romeo.sends(&numbered(0)).await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), ["0"], "after {stored} stored messages");
+    }
+}
+
+#[tokio::test]
+async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    cluster.expel(2).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.leave_unanswered(1, u32::MAX);
+    cluster.join(2).await;
+    romeo.sends(&numbered(2)).await;
+    cluster.settle().await;
+    assert_eq!(
+        ids(&mut juliet),
+        [""; 0],
+        "it is unknown which node has the first message"
+    );
+    cluster.expel(2).await;
+    romeo.sends(&numbered(3)).await;
+    cluster.leave_unanswered(1, 0);
+    cluster.join(2).await;
+    romeo.sends(&numbered(4)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1", "2", "3", "4"]);
+}
+
+#[tokio::test]
+async fn an_unreadable_backlog_does_not_block_new_messages_for_ever() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    cluster.harness(2).account("juliet@localhost").await;
+    romeo.sends(&numbered(1)).await;
+    cluster.cut(2, 1);
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    juliet.skips();
+    romeo.sends(&numbered(2)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), [""; 0], "stored messages come first");
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(60)).await;
+    tokio::time::resume();
+    // `settle` does not wait for the task that gives the backlog up.
+    let arrived = async {
+        loop {
+            cluster.settle().await;
+            match ids(&mut juliet) {
+                none if none.is_empty() => tokio::task::yield_now().await,
+                ids => return ids,
+            }
+        }
+    };
+    let arrived = tokio::time::timeout(Duration::from_secs(5), arrived).await;
+    assert_eq!(arrived.expect("the message arrives after the minute"), ["2"]);
+}
+
+#[tokio::test]
+async fn stored_messages_arrive_when_a_node_rejoins_with_its_sessions() {
+    for writer_killed in [false, true] {
+        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+        cluster.expel(2).await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), [""; 0]);
+        if writer_killed {
+            cluster.kill(1).await;
+        }
+        cluster.join(2).await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), ["1"], "writing node killed: {writer_killed}");
+    }
+}
+
+#[tokio::test]
+async fn messages_stored_while_a_node_rejoins_are_found_by_a_second_look() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    cluster.expel(2).await;
+    // Node 2 has looked for stored messages, but node 1 does not know yet that it has rejoined.
+    cluster.join(2).await;
+    cluster.settle().await;
+    let harness = &cluster.harness(1).router;
+    let entry = harness.remote_sessions(&jid("juliet@localhost"))[0].clone();
+    harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
+    cluster.cut(1, 2);
+    romeo.sends(&numbered(1)).await;
+    harness.settled().await;
+    cluster.drop_frames(1, 2);
+    cluster.heal(1, 2);
+    assert_eq!(ids(&mut juliet), [""; 0]);
+    harness.on_remote_session(SessionEntry::clone(&entry));
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1"]);
+}
+
+#[tokio::test]
+async fn stored_messages_do_not_overtake_those_in_transit() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    cluster.cut(1, 2);
+    romeo.sends(&numbered(1)).await;
+    let harness = &cluster.harness(1).router;
+    let entry = harness.remote_sessions(&jid("juliet@localhost"))[0].clone();
+    harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
+    romeo.sends(&numbered(2)).await;
+    harness.on_remote_session(SessionEntry::clone(&entry));
+    romeo.sends(&numbered(3)).await;
+    harness.storage().log().flush().await.unwrap();
+    cluster.harness(2).router.replay_to_any(&juliet.session.account).await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+    cluster.heal(1, 2);
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1", "2", "3"]);
+}

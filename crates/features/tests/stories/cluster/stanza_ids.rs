@@ -1,0 +1,49 @@
+//! XEP-0359 across nodes: a message that comes twice, because a server died, is recognised by its id.
+
+use storage::LogId;
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+use crate::cluster::offline::{numbered, romeo_and_juliet};
+
+/// The id of the one message that she has.
+fn id_of_message(juliet: &mut Client) -> Option<LogId> {
+    let message = std::iter::from_fn(|| juliet.next_stanza()).find(|stanza| stanza.id.as_deref() == Some("1"));
+    assert!(message.is_some());
+    juliet.stanza_id()
+}
+
+async fn comes(cluster: &ClusterHarness, node: u64) -> Client {
+    let mut juliet = cluster.harness(node).client("juliet@localhost/balcony").await;
+    juliet.sends("<presence/>").await;
+    cluster.settle().await;
+    juliet
+}
+
+#[tokio::test]
+async fn a_message_for_another_node_keeps_its_id_when_that_node_dies() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    let id = id_of_message(&mut juliet);
+    assert!(id.is_some());
+    cluster.kill(2).await;
+    let mut juliet = comes(&cluster, 3).await;
+    assert_eq!(id_of_message(&mut juliet), id);
+}
+
+#[tokio::test]
+async fn a_message_that_waited_on_one_node_has_its_id_on_another() {
+    let (cluster, mut romeo, juliet) = romeo_and_juliet(2).await;
+    juliet.leaves().await;
+    cluster.settle().await;
+    romeo.sends(&numbered(1)).await;
+    let mut known = None;
+    for node in [2, 1] {
+        let mut juliet = comes(&cluster, node).await;
+        let id = id_of_message(&mut juliet);
+        assert!(id.is_some());
+        assert_eq!(*known.get_or_insert(id), id);
+        juliet.drop_connection().await;
+        cluster.settle().await;
+    }
+}

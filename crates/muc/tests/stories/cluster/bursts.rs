@@ -1,0 +1,102 @@
+//! A busy room loses its owner.
+
+use std::ops::Range;
+
+use muc::Settings;
+use protocol::ns;
+use testkit::test_router::Client;
+
+use crate::cluster::support::{Coven, message};
+
+async fn room_without_limits() -> Coven {
+    Coven::with(Settings {
+        user_rate: 100_000,
+        room_rate: 100_000,
+        ..Settings::default()
+    })
+    .await
+}
+
+async fn send(client: &mut Client, numbers: Range<u32>) {
+    for number in numbers {
+        client.sends_at_once(&message(&number.to_string())).await;
+    }
+}
+
+fn received(client: &mut Client) -> Vec<u32> {
+    std::iter::from_fn(|| client.next_stanza())
+        .filter_map(|stanza| stanza.find("body", ns::CLIENT)?.text().parse().ok())
+        .collect()
+}
+
+/// Bob writes `seen` messages. Then the owner stores `unseen` ones, which reach no other node, and dies.
+async fn everybody_gets_each_message_once(seen: u32, unseen: u32) {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        mut carol,
+        ..
+    } = room_without_limits().await;
+    for first in (0..seen).step_by(100) {
+        send(&mut bob, first..first + 100).await;
+        cluster.settle().await;
+        for client in [&mut alice, &mut bob, &mut carol] {
+            assert_eq!(received(client).len(), 100);
+        }
+    }
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    // One sender cannot have that many on their way.
+    send(&mut bob, 0..unseen / 2).await;
+    cluster.settle().await;
+    send(&mut carol, unseen / 2..unseen).await;
+    cluster.settle().await;
+    assert_eq!(received(&mut alice), Vec::from_iter(0..unseen));
+    cluster.kill(1).await;
+    cluster.settle().await;
+    for client in [&mut bob, &mut carol] {
+        assert_eq!(received(client), Vec::from_iter(0..unseen));
+    }
+}
+
+#[tokio::test]
+async fn nodes_get_more_missed_messages_than_a_room_has_in_memory() {
+    everybody_gets_each_message_once(0, 400).await;
+}
+
+#[tokio::test]
+async fn the_next_owner_of_a_room_with_a_long_past_repeats_no_message() {
+    everybody_gets_each_message_once(1_100, 3).await;
+}
+
+#[tokio::test]
+async fn an_owner_that_is_expelled_during_a_commit_leaves_the_messages_to_the_next_one() {
+    let Coven {
+        cluster,
+        alice,
+        mut bob,
+        ..
+    } = room_without_limits().await;
+    let mut alice = alice.with_acknowledgements();
+    let router = &cluster.harness(1).router;
+    let expulsion = async {
+        send(&mut alice, 0..1).await;
+        testkit::wait::until(|| router.storage().diagnostics().queue().rows > 0).await;
+        cluster.expel(1).await;
+    };
+    cluster.without_commits(expulsion).await;
+    router.storage().log().flush().await.expect("the database works");
+    cluster.settle().await;
+    assert_eq!(
+        alice.handled(),
+        0,
+        "its node cannot know that the others get the message"
+    );
+    cluster.join_router(4, router).await;
+    cluster.settle().await;
+    assert_eq!(alice.handled(), 1);
+    for client in [&mut alice, &mut bob] {
+        assert_eq!(received(client), [0]);
+    }
+}

@@ -1,0 +1,22 @@
+//! Every node knows how full the rooms of the others are.
+
+use crate::cluster::support::{Coven, ROOM};
+
+#[tokio::test]
+async fn rooms_are_counted_wherever_they_run() {
+    let mut coven = Coven::open().await;
+    let room = |count| vec![(ROOM.to_owned(), count)];
+    for node in [1, 3] {
+        let cx = coven.cluster.harness(node).router.context();
+        let rooms = &coven.rooms[usize::try_from(node).unwrap_or_default() - 1];
+        let fullest = rooms.fullest(&cx, 9).await;
+        assert_eq!((fullest.rooms, fullest.is_complete), (room(3), true), "node {node}");
+        let asked = rooms.count_occupants(&cx, vec![ROOM.to_owned()]).await;
+        assert_eq!(asked.rooms, room(3), "node {node}");
+    }
+    let leave = format!("<presence type='unavailable' to='{ROOM}/alice'/>");
+    coven.alice.sends(&leave).await;
+    coven.cluster.settle().await;
+    let cx = coven.cluster.harness(2).router.context();
+    assert_eq!(coven.rooms[1].fullest(&cx, 9).await.rooms, room(2));
+}

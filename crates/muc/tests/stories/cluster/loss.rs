@@ -1,0 +1,243 @@
+//! Nodes that die, stop, or are cut off. Nobody on a living node is thrown out.
+
+use muc::Settings;
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_rooms::{accept_defaults, join},
+};
+
+use crate::cluster::support::{Coven, ROOM, enter, full, heard, lost, message, present};
+
+const OCCUPANT_ID: &str = "<occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/>";
+
+#[tokio::test]
+async fn the_owner_dies_and_its_people_leave_once_while_the_others_stay() {
+    let Coven {
+        cluster,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    cluster.kill(1).await;
+    cluster.settle().await;
+    bob.receives(&lost("alice", "bob", ""));
+    carol.receives(&lost("alice", "carol", ""));
+    bob.receives_nothing();
+    carol.receives_nothing();
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
+        client.receives(&heard("bob", name, "hi"));
+        client.receives_nothing();
+    }
+    // Alice is back on another node, and still the owner of the room.
+    let mut alice = enter(&cluster, 2, "alice").await;
+    let first = alice.next_stanza().expect("presence of the others").to_xml();
+    assert!(first.contains("/bob"), "{first}");
+    alice.next_stanza();
+    let own = alice.next_stanza().expect("own presence").to_xml();
+    assert!(own.contains("affiliation='owner'"), "{own}");
+}
+
+#[tokio::test]
+async fn another_node_dies_and_its_people_leave_once() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        ..
+    } = Coven::open().await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+    // The owner knows who that was.
+    bob.receives(&lost("carol", "bob", OCCUPANT_ID));
+    bob.receives_nothing();
+    assert!(
+        alice
+            .next_stanza()
+            .is_some_and(|stanza| stanza.to_xml().contains("333"))
+    );
+    alice.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() {
+    let Coven {
+        cluster,
+        bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    let mut bob = bob.with_acknowledgements();
+    bob.sends(&message("hi")).await;
+    cluster.harness(2).router.settled().await;
+    assert_eq!(bob.handled(), 0, "nobody has stored it");
+    cluster.kill(1).await;
+    cluster.settle().await;
+    assert_eq!(bob.handled(), 1);
+    for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
+        client.receives(&lost("alice", name, ""));
+        client.receives(&heard("bob", name, "hi"));
+        client.receives_nothing();
+    }
+}
+
+/// The owner dies after it has stored a message and told one node. Whoever has missed it gets it, and nobody twice.
+#[tokio::test]
+async fn a_message_that_only_some_have_seen_reaches_the_others() {
+    // The next owner may have no memory for the message, and finds it in the database.
+    for (informed, history_bytes) in [(2, usize::MAX), (3, 0)] {
+        let missing = 5 - informed;
+        let settings = Settings {
+            history_bytes,
+            ..Settings::default()
+        };
+        let Coven {
+            cluster,
+            bob,
+            mut carol,
+            ..
+        } = Coven::with(settings).await;
+        let mut bob = bob.with_acknowledgements();
+        cluster.cut(1, missing);
+        bob.sends(&message("hi")).await;
+        cluster.settle().await;
+        let mut people = [(2, &mut bob, "bob"), (3, &mut carol, "carol")];
+        for (node, client, name) in &mut people {
+            if *node == informed {
+                client.receives(&heard("bob", name, "hi"));
+            }
+            client.receives_nothing();
+        }
+        cluster.kill(1).await;
+        cluster.settle().await;
+        for (node, client, name) in &mut people {
+            client.receives(&lost("alice", name, ""));
+            if *node == missing {
+                client.receives(&heard("bob", name, "hi"));
+            }
+            client.receives_nothing();
+        }
+        assert_eq!(bob.handled(), 1);
+    }
+}
+
+/// The owner dies after it has stored an affiliation, and before it has told anybody.
+#[tokio::test]
+async fn an_affiliation_that_nobody_has_seen_is_shown_by_the_next_owner() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    alice
+        .sends(&format!(
+            "<iq type='set' id='a' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#admin'>\
+             <item affiliation='admin' jid='bob@localhost'/></query></iq>"
+        ))
+        .await;
+    cluster.settle().await;
+    bob.receives_nothing();
+    carol.receives_nothing();
+    cluster.kill(1).await;
+    cluster.settle().await;
+    for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
+        client.receives(&lost("alice", name, ""));
+        let shown = client.next_stanza().expect("presence of Bob").to_xml();
+        for part in ["/bob'", "affiliation='admin'", "role='moderator'"] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+        client.receives_nothing();
+    }
+}
+
+#[tokio::test]
+async fn a_stopping_node_hands_its_rooms_over_and_nobody_notices() {
+    let Coven {
+        cluster,
+        rooms,
+        mut alice,
+        mut bob,
+        mut carol,
+    } = Coven::open().await;
+    rooms[0].stop(&cluster.harness(1).router.context());
+    cluster.settle().await;
+    for client in [&mut alice, &mut bob, &mut carol] {
+        client.receives_nothing();
+    }
+    alice.sends(&message("hi")).await;
+    cluster.settle().await;
+    for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
+        client.receives(&heard("alice", name, "hi"));
+        client.receives_nothing();
+    }
+}
+
+/// The room has never heard of the node that the stanza comes from.
+#[tokio::test]
+async fn a_stanza_that_a_stopping_node_has_not_handled_goes_to_the_next_owner() {
+    let cluster = ClusterHarness::standalone(2).await;
+    let rooms = cluster.serve_rooms(Settings::default()).await;
+    cluster.join(1).await;
+    let mut alice = enter(&cluster, 1, "alice").await;
+    alice.sends(&accept_defaults(ROOM)).await;
+    cluster.settle().await;
+    cluster.join(2).await;
+    let mut bob = cluster.harness(2).online(&full("bob")).await;
+    bob.sends(&join(&format!("{ROOM}/bob"))).await;
+    cluster.harness(2).router.settled().await;
+    rooms[0].stop(&cluster.harness(1).router.context());
+    cluster.settle().await;
+    let first = bob.next_stanza().expect("presence of Alice").to_xml();
+    assert!(first.contains("/alice"), "{first}");
+}
+
+#[tokio::test]
+async fn a_node_that_was_cut_off_brings_its_people_back() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    cluster.expel(3).await;
+    cluster.settle().await;
+    bob.receives(&lost("carol", "bob", OCCUPANT_ID));
+    // It has another number now, as a node always does that was declared dead.
+    cluster.join_router(4, &cluster.harness(3).router).await;
+    cluster.settle().await;
+    bob.receives(&present("carol", "bob"));
+    bob.receives_nothing();
+    alice.skips();
+    carol.receives_nothing();
+    carol.sends(&message("hi")).await;
+    cluster.settle().await;
+    for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
+        client.receives(&heard("carol", name, "hi"));
+    }
+}
+
+#[tokio::test]
+async fn two_nodes_that_create_a_room_at_the_same_time_create_one() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        ..
+    } = Coven::open().await;
+    for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob")] {
+        client.sends(&join(&format!("heath@conference.localhost/{name}"))).await;
+    }
+    cluster.settle().await;
+    let answers = [&mut alice, &mut bob].map(|client| client.next_stanza().expect("an answer").to_xml());
+    let created = answers.iter().filter(|answer| answer.contains("<status code='201'/>"));
+    assert_eq!(created.count(), 1, "{answers:?}");
+    // For the other one, it does not exist before its creator has opened it.
+    let refused = answers.iter().filter(|answer| answer.contains("<item-not-found"));
+    assert_eq!(refused.count(), 1, "{answers:?}");
+}

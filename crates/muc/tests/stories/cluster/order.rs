@@ -1,0 +1,96 @@
+//! The order of messages and of people who enter, and the cost of messages.
+
+use std::collections::BTreeSet;
+
+use protocol::Child;
+use storage::{ArchiveFilter, PageEnd};
+use testkit::{test_rooms::join, test_router::Client};
+
+use crate::cluster::support::{Coven, ROOM, enter, full, message};
+
+/// Texts of all messages that the client has received.
+fn texts(client: &mut Client) -> Vec<String> {
+    let received = std::iter::from_fn(|| client.next_stanza());
+    received
+        .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
+        .collect()
+}
+
+#[tokio::test]
+async fn everybody_sees_the_order_of_the_archive() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    for number in 0..10 {
+        for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
+            client.sends(&message(&format!("{name} {number}"))).await;
+        }
+    }
+    cluster.settle().await;
+    let seen = [&mut alice, &mut bob, &mut carol].map(texts);
+    assert_eq!(seen[0].iter().collect::<BTreeSet<_>>().len(), 30);
+    assert!(seen.iter().all(|order| *order == seen[0]), "{seen:#?}");
+
+    let storage = cluster.harness(2).router.storage();
+    let host = cluster.harness(2).router.hosts().id("localhost").expect("it is served");
+    let room = storage
+        .rooms()
+        .find(host, ROOM.split('@').next().unwrap_or_default())
+        .await;
+    let room = room.expect("the database answers").expect("the room is stored");
+    let rows = storage
+        .log()
+        .archived(room.number.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
+        .await
+        .expect("the database answers");
+    let archived = rows.iter().filter_map(muc::archived_message);
+    let archived: Vec<String> = archived
+        .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
+        .collect();
+    assert_eq!(archived, seen[0]);
+}
+
+#[tokio::test]
+async fn one_of_two_people_at_different_nodes_gets_a_nickname() {
+    let Coven { cluster, .. } = Coven::open().await;
+    let mut people = [
+        cluster.harness(2).online(&full("dave")).await,
+        cluster.harness(3).online(&full("eve")).await,
+    ];
+    for client in &mut people {
+        client.sends(&join(&format!("{ROOM}/king"))).await;
+    }
+    cluster.settle().await;
+    let answers = people.map(|mut client| {
+        let received = std::iter::from_fn(|| client.next_stanza());
+        received.map(|stanza| stanza.to_xml()).collect::<String>()
+    });
+    let count = |text: &str| answers.iter().filter(|answer| answer.contains(text)).count();
+    assert_eq!(
+        (count("<status code='110'/>"), count("<conflict ")),
+        (1, 1),
+        "{answers:?}"
+    );
+}
+
+/// However many people are on a node, it gets a message once.
+#[tokio::test]
+async fn a_message_costs_one_frame_for_each_node() {
+    let Coven { cluster, mut bob, .. } = Coven::open().await;
+    let mut others = Vec::new();
+    for name in ["dave", "eve", "frank"] {
+        others.push(enter(&cluster, 3, name).await);
+    }
+    let before = cluster.frames();
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    // To the owner, back to the sender's node, and to the third one.
+    assert_eq!(cluster.frames() - before, 3);
+    for client in &mut others {
+        assert_eq!(texts(client), ["hi"]);
+    }
+}

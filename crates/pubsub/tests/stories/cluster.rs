@@ -1,0 +1,204 @@
+//! Nodes in a cluster: each server informs its own clients.
+
+use protocol::{ns, xep::avatar::Avatar};
+use testkit::{interests::appears, test_cluster::ClusterHarness, test_router::Client};
+
+const MOOD: &str = "http://jabber.org/protocol/mood";
+const HERS: &str = "juliet@localhost";
+
+async fn interested(cluster: &ClusterHarness, node: u64, full: &str, nodes: &[&str]) -> Client {
+    let mut client = cluster.harness(node).client(full).await;
+    appears(cluster.harness(node), &mut client, nodes).await;
+    cluster.settle().await;
+    client.skips();
+    client
+}
+
+fn publish(to: &str, node: &str, id: &str) -> String {
+    format!(
+        "<iq type='set' id='q' to='{to}'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
+         <publish node='{node}'><item id='{id}'><p xmlns='urn:p'/></item></publish></pubsub></iq>"
+    )
+}
+
+fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
+    format!(
+        "<message type='headline' id='*' from='{from}' to='{to}'><event xmlns='http://jabber.org/protocol/pubsub#event'>\
+         <items node='{node}'><item id='{id}'><p xmlns='urn:p'/></item></items></event></message>"
+    )
+}
+
+#[tokio::test]
+async fn a_notice_is_sent_to_each_server_once() {
+    let cluster = ClusterHarness::open(2).await;
+    let friends = ["romeo", "nurse", "peter"];
+    for friend in friends {
+        cluster
+            .harness(1)
+            .make_contacts(HERS, &format!("{friend}@localhost"))
+            .await;
+    }
+    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = interested(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
+    let mut others = Vec::new();
+    for friend in friends {
+        others.push(interested(&cluster, 2, &format!("{friend}@localhost/x"), &[MOOD]).await);
+    }
+    let mut uninterested = interested(&cluster, 2, "romeo@localhost/old", &["urn:x:other"]).await;
+    let mut stranger = interested(&cluster, 2, "tybalt@localhost/street", &[MOOD]).await;
+    cluster.settle().await;
+    for client in others.iter_mut().chain([&mut juliet, &mut phone]) {
+        client.skips();
+    }
+    let before = cluster.frames();
+    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    cluster.settle().await;
+    assert_eq!(cluster.frames(), before + 1);
+    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "1"));
+    for (friend, client) in friends.iter().zip(&mut others) {
+        client.receives(&notice(HERS, &format!("{friend}@localhost/x"), MOOD, "1"));
+        client.receives_nothing();
+    }
+    uninterested.receives_nothing();
+    stranger.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_new_contact_on_another_server_gets_the_last_items() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut romeo = interested(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
+    cluster.settle().await;
+    juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
+    cluster.settle().await;
+    let received: Vec<String> = std::iter::from_fn(|| romeo.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    let notices = received
+        .iter()
+        .filter(|xml| xml.contains("<event ") && xml.contains("<delay "));
+    assert_eq!(notices.count(), 1, "{received:#?}");
+}
+
+/// The services of all servers share their nodes.
+#[tokio::test]
+async fn subscribers_on_every_server_get_the_items_of_a_service() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+    let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+    let service = |content: &str| {
+        format!(
+            "<iq type='set' id='q' to='pubsub.localhost'><pubsub xmlns='http://jabber.org/protocol/pubsub'>{content}\
+             </pubsub></iq>"
+        )
+    };
+    juliet.sends(&service("<create node='news'/>")).await;
+    romeo
+        .sends(&service("<subscribe node='news' jid='romeo@localhost'/>"))
+        .await;
+    cluster.settle().await;
+    romeo.skips();
+    juliet.sends(&publish("pubsub.localhost", "news", "1")).await;
+    cluster.settle().await;
+    romeo.receives(&notice("pubsub.localhost", "romeo@localhost", "news", "1"));
+    romeo.receives_nothing();
+}
+
+#[tokio::test]
+async fn subscribers_get_the_items_of_a_service_in_one_order() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+    let mut nurse = cluster.harness(2).online("nurse@localhost/kitchen").await;
+    let mut romeo = cluster.harness(3).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+    let service = |content: &str| {
+        format!(
+            "<iq type='set' id='q' to='pubsub.localhost'><pubsub xmlns='http://jabber.org/protocol/pubsub'>{content}\
+             </pubsub></iq>"
+        )
+    };
+    let options = "<configure><x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE' type='hidden'>\
+                   <value>http://jabber.org/protocol/pubsub#node_config</value></field>\
+                   <field var='pubsub#publish_model'><value>open</value></field></x></configure>";
+    juliet.sends(&service(&format!("<create node='news'/>{options}"))).await;
+    cluster.settle().await;
+    romeo
+        .sends(&service("<subscribe node='news' jid='romeo@localhost'/>"))
+        .await;
+    cluster.settle().await;
+    romeo.skips();
+    // The first publisher's server cannot reach that of the subscriber for a while.
+    cluster.cut(1, 3);
+    juliet.sends(&publish("pubsub.localhost", "news", "1")).await;
+    nurse.sends(&publish("pubsub.localhost", "news", "2")).await;
+    cluster.settle().await;
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    for id in ["1", "2"] {
+        romeo.receives(&notice("pubsub.localhost", "romeo@localhost", "news", id));
+    }
+}
+
+#[tokio::test]
+async fn contacts_get_the_items_of_an_account_in_one_order() {
+    let cluster = ClusterHarness::open(3).await;
+    cluster.harness(1).make_contacts(HERS, "romeo@localhost").await;
+    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = interested(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
+    let mut romeo = interested(&cluster, 3, "romeo@localhost/orchard", &[MOOD]).await;
+    phone.skips();
+    // The first client's server cannot reach that of the contact for a while.
+    cluster.cut(1, 3);
+    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    cluster.settle().await;
+    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "1"));
+    phone.sends(&publish(HERS, MOOD, "2")).await;
+    cluster.settle().await;
+    phone.receives(&format!(
+        "<iq type='result' id='q' from='{HERS}' to='juliet@localhost/phone'>\
+         <pubsub xmlns='http://jabber.org/protocol/pubsub'><publish node='{MOOD}'><item id='2'/></publish>\
+         </pubsub></iq>"
+    ));
+    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "2"));
+    phone.receives_nothing();
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    for id in ["1", "2"] {
+        romeo.receives(&notice(HERS, "romeo@localhost/orchard", MOOD, id));
+    }
+    romeo.receives_nothing();
+}
+
+/// The newest picture counts, also when the node loses its oldest one at the same time.
+#[tokio::test]
+async fn a_new_picture_is_in_the_presence_of_clients_on_every_server() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let phone = interested(&cluster, 2, "juliet@localhost/phone", &[]).await;
+    let options = "<publish-options><x xmlns='jabber:x:data' type='submit'>\
+                   <field var='pubsub#max_items'><value>2</value></field></x></publish-options>";
+    for last in 1..=3 {
+        let avatar = Avatar {
+            image: vec![0x89, b'P', b'N', b'G', last],
+            kind: "image/png".to_owned(),
+        };
+        for (node, payload) in [
+            (ns::AVATAR_DATA, avatar.to_data()),
+            (ns::AVATAR_METADATA, avatar.to_metadata()),
+        ] {
+            let item = format!("<item id='{}'>{}</item>", avatar.id(), payload.to_xml());
+            juliet
+                .sends(&format!(
+                    "<iq type='set' id='q' to='{HERS}'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
+                     <publish node='{node}'>{item}</publish>{options}</pubsub></iq>"
+                ))
+                .await;
+        }
+        cluster.settle().await;
+        let presence = phone.session.presence().expect("the phone is available").to_xml();
+        assert!(presence.contains(&avatar.id()), "{presence}");
+    }
+}
