@@ -1,9 +1,8 @@
-//! Child processes that end with this process, even if it crashes.
+//! Child processes that end with this process, on Linux even if it crashes.
 
 use anyhow::{Context as _, bail};
-use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Gid, Pid, Uid, User, getppid, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Pid, Uid, User, getppid, setgid, setuid};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -106,7 +105,8 @@ pub fn become_program(user: Option<&str>, program: &[OsString]) -> anyhow::Resul
         let user = User::from_name(name)?.with_context(|| format!("there is no user {name}"))?;
         change_user(user.uid, user.gid)?;
     }
-    prctl::set_pdeathsig(Signal::SIGTERM)?;
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)?;
     if getppid() != parent {
         bail!("the parent has ended already");
     }
@@ -115,7 +115,8 @@ pub fn become_program(user: Option<&str>, program: &[OsString]) -> anyhow::Resul
 }
 
 fn change_user(user: Uid, group: Gid) -> nix::Result<()> {
-    setgroups(&[])?;
+    #[cfg(target_os = "linux")]
+    nix::unistd::setgroups(&[])?;
     setgid(group)?;
     setuid(user)
 }

@@ -1,8 +1,7 @@
 //! Resource usage of processes: CPU time, resident memory and wake-ups of threads.
 
 use anyhow::Context as _;
-use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
-use nix::unistd::Pid;
+use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// Processes of the server under test.
@@ -97,8 +96,15 @@ impl Server {
     }
 }
 
+#[cfg(target_os = "linux")]
 fn cpu(pid: i32) -> anyhow::Result<Duration> {
-    Ok(clock_gettime(clock_getcpuclockid(Pid::from_raw(pid))?)?.into())
+    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid))?;
+    Ok(clock_gettime(clock)?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn cpu(_pid: i32) -> anyhow::Result<Duration> {
+    anyhow::bail!("measuring another process needs Linux")
 }
 
 /// CPU time of this process.
@@ -117,6 +123,7 @@ fn number(status: &str, name: &str) -> Option<u64> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
