@@ -1,6 +1,6 @@
 //! Repeats every fault and prints a table of recovery times. Not part of the default test run.
 //!
-//! `HEARTH_CLUSTER_MATRIX_RUNS=20 cargo test -p tests --test cluster matrix -- --nocapture`. Without this variable the
+//! `HEARTH_CLUSTER_MATRIX_RUNS=20 cargo test -p tests -F e2e --test cluster matrix -- --nocapture`. Without this variable the
 //! test does nothing. More variables: `HEARTH_CLUSTER_MATRIX_ONLY`, cluster sizes (`3` or `2,5`);
 //! `HEARTH_CLUSTER_MATRIX_FAULT`, parts of the names of faults (`Silence` or `Kill,PowerLoss`);
 //! `HEARTH_CLUSTER_MATRIX_AT_ONCE`, number of table rows to run at the same time.

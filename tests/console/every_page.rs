@@ -184,13 +184,25 @@ fn is_at(page: &str, route: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn english_pages_fit_every_screen() -> Result<()> {
+    let server = TestServer::start().await?;
+    let browser = Chromium::start_trusting(&server.process).await?;
+    browser.log_in(&server.console, "romeo").await?;
+    check_pages(&browser, &server.console, SCREENS, "en").await?;
+    browser.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn main_pages_are_accessible_and_update_live() -> Result<()> {
     let mut server = TestServer::start().await?;
     let console = &server.console;
     let browser = Chromium::start_trusting(&server.process).await?;
     browser.open(&format!("{console}/login")).await?;
     browser.check_layout(SCREENS, "login.en").await?;
     browser.log_in(console, "romeo").await?;
-    check_pages(&browser, console, SCREENS, "en").await?;
+    for (name, path) in PAGES.iter().filter(|(name, _)| MAIN_PAGES.contains(name)) {
+        browser.open(&format!("{console}{path}")).await?;
+        browser.check_layout(&[PHONE, DESKTOP], &format!("{name}.main")).await?;
+    }
     check_local_time(&browser, console).await?;
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;

@@ -162,6 +162,7 @@ async fn stream_management_before_the_login_is_refused_and_the_stream_stays() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_login_while_the_database_hangs_is_told_to_come_back_later() {
     let setup = Setup {
         database: Some(Kind::Postgres),

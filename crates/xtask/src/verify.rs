@@ -53,7 +53,7 @@ pub(crate) fn fix() -> Result<bool> {
 }
 
 fn lints(arguments: &[&str]) -> Command {
-    let mut clippy = cargo(["clippy", "--workspace", "--all-targets"]);
+    let mut clippy = cargo(["clippy", "--workspace", "--all-targets", "--features", "e2e"]);
     clippy.args(arguments);
     clippy
 }

@@ -138,6 +138,7 @@ fn problems_that_must_be_fixed_are_errors() {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn a_read_only_database_is_an_error() {
     let (home, fresh) = (Home::new(), postgres());
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));

@@ -89,6 +89,7 @@ fn a_wrong_command_is_a_usage_error() {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn clustering_is_enabled_and_disabled_without_a_running_server() {
     let (home, database) = (Home::new(), postgres());
     create_database(database.url());
@@ -136,6 +137,7 @@ fn check(home: &Home, url: &str, port: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn check_requires_a_free_cluster_port_if_clustering_is_on() {
     let (home, database) = (Home::new(), postgres());
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -50,6 +50,7 @@ impl DatabaseServer {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn the_certificate_of_a_database_server_must_be_trusted() {
     let (home, server) = (Home::new(), DatabaseServer::start("127.0.0.1"));
     let refused = server.list_accounts(&home, "sslmode=verify-full");
@@ -66,6 +67,7 @@ fn the_certificate_of_a_database_server_must_be_trusted() {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn the_certificate_of_a_database_server_must_be_for_its_name() {
     let (home, server) = (Home::new(), DatabaseServer::start("db.example"));
     let file = home.write("ca.pem", &server.certificate);

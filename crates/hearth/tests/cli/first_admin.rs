@@ -25,6 +25,7 @@ fn the_first_administrator_is_created_once() {
 }
 
 #[test]
+#[ignore = "needs a database server"]
 fn one_of_three_servers_that_start_at_once_creates_it() {
     let (database, homes) = (postgres(), [Home::new(), Home::new(), Home::new()]);
     let url = database.url();

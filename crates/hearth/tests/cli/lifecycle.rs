@@ -191,6 +191,7 @@ fn health_succeeds_only_while_a_server_runs() {
 
 /// PostgreSQL reports with a notice that the tables exist. The log leaves it out, but not the line after it.
 #[test]
+#[ignore = "needs a database server"]
 fn a_start_with_existing_tables_is_logged() {
     let (home, fresh) = (Home::new(), postgres());
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));

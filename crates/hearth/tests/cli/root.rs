@@ -15,6 +15,7 @@ fn assert_no_files_of_root(home: &Home) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn root_uses_its_own_files_and_leaves_none_in_the_data_directory() {
     let home = home_of_nobody();
     // Files that commands create when they are missing.
@@ -41,6 +42,7 @@ fn root_uses_its_own_files_and_leaves_none_in_the_data_directory() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn root_does_not_follow_links_that_the_servers_user_has_made() {
     let home = home_of_nobody();
     home.shell("ln -s ../private/password data/backup.part", "").done();

@@ -543,6 +543,7 @@ async fn hall() -> Scene {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_company_of_two_thousand_is_invited_enters_at_once_and_talks() {
     let mut scene = hall().await;
     let mut colleagues = Vec::new();

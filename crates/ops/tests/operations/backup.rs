@@ -441,6 +441,7 @@ async fn read(uploads: &Uploads, id: &str) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn uploaded_files_come_along_to_every_kind_of_database() {
     let world = world().await;
     world.fixture.add("a@one.example").await;

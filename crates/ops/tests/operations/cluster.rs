@@ -152,6 +152,7 @@ async fn stored_value_does_not_enable_clustering_on_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn clustering_cannot_be_set_for_a_single_node() {
     let fixture = fixture(databases::Kind::Postgres).await;
     for value in ["true", "false"] {
@@ -164,6 +165,7 @@ async fn clustering_cannot_be_set_for_a_single_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn enabling_sets_all_servers_and_waits_until_this_one_has_joined() {
     let fixture = fixture(databases::Kind::Postgres).await;
     fixture.set_states([NodeStatus::Alone, NodeStatus::Joining, NodeStatus::Member].map(local_state));
@@ -183,6 +185,7 @@ async fn enabling_sets_all_servers_and_waits_until_this_one_has_joined() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
     let fixture = fixture(databases::Kind::Postgres).await;
     let stuck = LocalClusterState {
@@ -209,6 +212,7 @@ async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn pinned_clustering_cannot_be_enabled() {
     let pin = Pinned {
         value: Value::Bool(false),
@@ -230,6 +234,7 @@ async fn pinned_clustering_cannot_be_enabled() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn clustering_can_be_enabled_without_a_running_server() {
     let fixture = fixture(databases::Kind::Postgres).await;
     let offline = fixture.base.with(|parts| parts.cluster = Arc::new(NoCluster));
@@ -407,6 +412,7 @@ async fn drain_needs_an_unambiguous_server() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn host_administrator_has_no_access_to_the_cluster() {
     let fixture = fixture(databases::Kind::Postgres).await;
     fixture.register("two", "chat2", NodeStatus::Member).await;
@@ -572,6 +578,7 @@ async fn a_server_is_found_by_its_name_and_by_the_numbers_that_it_had() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn cluster_summary_names_the_failed_servers() {
     let fixture = fixture(databases::Kind::Postgres).await;
     let here = fixture.register("one", "chat1", NodeStatus::Member).await;

@@ -222,6 +222,7 @@ async fn a_problem_of_several_members_is_one_warning_and_new_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_failed_server_is_a_warning() {
     let fixture = fixture(Kind::Postgres).await;
     let live = Arc::new(FakeServer::default());

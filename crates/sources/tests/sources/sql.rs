@@ -13,19 +13,22 @@ const HASH: &str = "$2a$04$abcdefghijklmnopqrstuu/KH1Lu0Afj7w/Zwm9hO3xd0JQkG/Eo6
 const SECRET: &str = "grüne Wiese";
 
 macro_rules! on_every_database {
-    ($($module:ident: $kind:ident),*) => {$(
+    ($($(#[$attribute:meta])? $module:ident: $kind:ident),*) => {$(
         mod $module {
             #[tokio::test]
+            $(#[$attribute])?
             async fn people_profiles_and_groups_follow_the_tables() {
                 super::people_profiles_and_groups_follow_the_tables(super::Shop::new(super::Kind::$kind).await).await;
             }
 
             #[tokio::test]
+            $(#[$attribute])?
             async fn bad_inputs_log_nobody_in() {
                 super::bad_inputs_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
             }
 
             #[tokio::test]
+            $(#[$attribute])?
             async fn bad_queries_log_nobody_in() {
                 super::bad_queries_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
             }
@@ -33,7 +36,11 @@ macro_rules! on_every_database {
     )*};
 }
 
-on_every_database!(sqlite: Sqlite, postgres: Postgres, mysql: Mysql);
+on_every_database!(
+    sqlite: Sqlite,
+    #[ignore = "needs a database server"] postgres: Postgres,
+    #[ignore = "needs a database server"] mysql: Mysql
+);
 
 struct Shop {
     world: World,

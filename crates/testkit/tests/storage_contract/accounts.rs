@@ -668,6 +668,7 @@ async fn changes_to_a_missing_account_report_it(g: Fixture) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn deleted_name_is_not_reused_before_other_nodes_have_polled() {
     let g = Fixture::new(testkit::databases::Kind::Postgres).await;
     let old = g.account("juliet").await;

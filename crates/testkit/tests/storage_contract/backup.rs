@@ -14,7 +14,6 @@ use crate::cluster::server;
 use crate::fixture::{START, credentials};
 
 on_every_database!(
-    a_copy_can_be_restored_to_every_kind_of_database,
     imported_messages_are_found_by_their_words_after_a_restore,
     a_copy_has_the_data_of_one_moment,
     a_copy_can_leave_out_uploaded_files,
@@ -134,7 +133,15 @@ pub(crate) async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Res
     restore.finish().await
 }
 
-async fn a_copy_can_be_restored_to_every_kind_of_database(g: Fixture) {
+#[tokio::test]
+#[ignore = "needs a database server"]
+async fn a_copy_can_be_restored_to_every_kind_of_database() {
+    for source in Kind::ALL {
+        restore_to_every_kind(Fixture::new(source).await).await;
+    }
+}
+
+async fn restore_to_every_kind(g: Fixture) {
     fill(&g).await;
     let last = g.account("romeo").await;
     assert!(g.storage.accounts().delete(last).await.unwrap());

@@ -246,6 +246,7 @@ async fn timestamps_recover_after_a_mistaken_confirmation() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn skewed_node_uses_the_time_of_the_database() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;
@@ -264,6 +265,7 @@ async fn skewed_node_uses_the_time_of_the_database() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn wrong_database_clock_is_outvoted_and_one_confirmation_reaches_all_nodes() {
     // A test cannot set the database's clock ahead, so everything else is 400 days behind it.
     const REWIND: &str = "UPDATE counters SET value = value - 34560000000000 WHERE name = 'clock_checkpoint'";
@@ -290,6 +292,7 @@ async fn wrong_database_clock_is_outvoted_and_one_confirmation_reaches_all_nodes
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
     for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;

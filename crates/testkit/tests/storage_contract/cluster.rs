@@ -532,6 +532,7 @@ async fn a_closed_storage_reports_no_more_changes(g: Fixture) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn listening_on_postgres_resumes_after_a_lost_connection() {
     const LISTENERS: &str = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() \
                              AND query LIKE 'LISTEN %hearth_changes%'";
@@ -563,6 +564,7 @@ async fn listening_on_postgres_resumes_after_a_lost_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_notifies_other_listeners_of_a_change() {
     let g = Fixture::new(Kind::Postgres).await;
     let mut listener = sqlx::postgres::PgListener::connect(g.database.url()).await.unwrap();

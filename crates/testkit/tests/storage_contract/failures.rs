@@ -22,21 +22,25 @@ async fn opening_twice_is_fine(g: Fixture) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn storage_recovers_after_an_outage_of_postgres() {
     expect_recovery(Kind::Postgres).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn storage_recovers_after_an_outage_of_mysql() {
     expect_recovery(Kind::Mysql).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_releases_the_locks_of_a_hanging_node() {
     expect_lock_released(Kind::Postgres).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mysql_releases_the_locks_of_a_hanging_node() {
     expect_lock_released(Kind::Mysql).await;
 }
@@ -235,6 +239,7 @@ async fn forward(mut client: UnixStream, mut server: UnixStream, mut cuts: watch
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn silently_broken_connections_do_not_block_the_cluster() {
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let proxy = Proxy::start(&server).await;
@@ -263,6 +268,7 @@ async fn silently_broken_connections_do_not_block_the_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn queries_lost_in_an_outage_are_repeated() {
     // The default has as many connections for ordinary statements.
     const STATEMENTS: usize = 4;

@@ -4,12 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use storage::{AccountId, Clock, Credentials, HostId, LogOwner, Options, ScramKeys, Storage, StoredMessage};
 use testkit::databases::{Kind, TestDatabase, migrated};
 
 /// 2026-01-01T00:00:00Z.
 pub(crate) const START: i64 = 1_767_225_600_000_000;
 pub(crate) const SECOND: i64 = 1_000_000;
+
+/// Runs a test on a new fixture. Not generic, so the setup is compiled once rather than a thousand times.
+pub(crate) fn run(kind: Kind, test: fn(Fixture) -> LocalBoxFuture<'static, ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(async { test(Fixture::new(kind).await).await });
+}
 
 pub(crate) struct Fixture {
     pub(crate) kind: Kind,

@@ -19,6 +19,7 @@ async fn hang_when(mut work: Pin<&mut impl Future>, url: &str, probe: &str, rows
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn hung_migration_does_not_block_startup_on_postgres() {
     let holds_lock = "SELECT 1 FROM pg_locks l JOIN pg_database d ON d.oid = l.database \
                       WHERE l.locktype = 'advisory' AND d.datname = current_database()";
@@ -26,6 +27,7 @@ async fn hung_migration_does_not_block_startup_on_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn hung_migration_does_not_block_startup_on_mysql() {
     // DDL commits implicitly, so from here on the session holds the migration lock outside any transaction.
     hang_migration(Kind::Mysql, "SHOW TABLES LIKE 'schema_versions'").await;
@@ -41,11 +43,13 @@ async fn hang_migration(kind: Kind, probe: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn hung_account_restore_loses_its_locks_on_postgres() {
     hang_account_restore(Kind::Postgres).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn hung_account_restore_loses_its_locks_on_mysql() {
     hang_account_restore(Kind::Mysql).await;
 }
@@ -73,6 +77,7 @@ async fn hang_account_restore(kind: Kind) {
 
 /// The driver reports the cancelled statement's error in place of sending the `ROLLBACK`.
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn late_error_of_a_cancelled_statement_leaves_no_transaction_open_on_mysql() {
     const BLOCKED: &str = "SELECT id FROM information_schema.processlist \
                            WHERE db = DATABASE() AND state LIKE '%metadata lock'";

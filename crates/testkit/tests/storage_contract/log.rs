@@ -175,6 +175,7 @@ async fn undelivered_messages_are_found_without_reading_the_archive(g: Fixture) 
 
 /// PostgreSQL keeps the plan of a statement, which it makes while no message waits.
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_reads_only_the_acknowledged_messages_among_many_that_wait() {
     const WAITING: usize = 3_000;
     let g = Fixture::new(Kind::Postgres).await;

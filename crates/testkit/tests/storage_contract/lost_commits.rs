@@ -12,11 +12,13 @@ use crate::fixture::{Fixture, credentials};
 const LOST_IDS: i64 = 10_000;
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_never_reuses_lost_ids() {
     never_reuses_lost_ids(Kind::Postgres).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mysql_never_reuses_lost_ids() {
     never_reuses_lost_ids(Kind::Mysql).await;
 }
@@ -74,6 +76,7 @@ async fn never_reuses_lost_ids(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn restore_in_place_does_not_reuse_later_ids() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let original = Fixture::new(Kind::Sqlite).await;

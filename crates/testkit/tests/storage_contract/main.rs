@@ -4,15 +4,18 @@
 /// Generates a test per database for each function.
 macro_rules! on_every_database {
     ($($story:ident),* $(,)?) => {
-        mod sqlite {
-            $(#[tokio::test] async fn $story() { super::$story(crate::Fixture::new(testkit::databases::Kind::Sqlite).await).await })*
-        }
-        mod postgres {
-            $(#[tokio::test] async fn $story() { super::$story(crate::Fixture::new(testkit::databases::Kind::Postgres).await).await })*
-        }
-        mod mysql {
-            $(#[tokio::test] async fn $story() { super::$story(crate::Fixture::new(testkit::databases::Kind::Mysql).await).await })*
-        }
+        on_every_database!(@module sqlite, Sqlite, $($story),*);
+        on_every_database!(@module postgres, Postgres, $(#[ignore = "needs a database server"] $story),*);
+        on_every_database!(@module mysql, Mysql, $(#[ignore = "needs a database server"] $story),*);
+    };
+    (@module $module:ident, $kind:ident, $($(#[$attribute:meta])? $story:ident),*) => {
+        mod $module {$(
+            #[test]
+            $(#[$attribute])?
+            fn $story() {
+                crate::fixture::run(testkit::databases::Kind::$kind, |fixture| Box::pin(super::$story(fixture)));
+            }
+        )*}
     };
 }
 

@@ -120,12 +120,14 @@ where
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_migration_gives_way_on_postgres() {
     let waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'";
     a_migration_gives_way_to_running_servers_while_a_backup_reads::<PgConnection>(Kind::Postgres, waiting).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_migration_gives_way_on_mysql() {
     let waiting = "SELECT 1 FROM information_schema.processlist WHERE db = DATABASE() AND state LIKE '%metadata lock'";
     a_migration_gives_way_to_running_servers_while_a_backup_reads::<MySqlConnection>(Kind::Mysql, waiting).await;

@@ -18,6 +18,7 @@ fn start_mysql(database: &str) -> (Server, Options) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mysql_session_defaults_are_overridden() {
     let (server, options) = start_mysql("chat");
     let other_node = Storage::open(&options).await.unwrap();
@@ -86,6 +87,7 @@ async fn write_and_read(options: &Options, other_node: &Storage, user: &str) -> 
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mysql_auth_backend_reads_all_current_rows() {
     let (server, options) = start_mysql("shop");
     let setup = "CREATE TABLE shop.users (password text); INSERT INTO shop.users VALUES ('old'), ('old'); \
@@ -102,6 +104,7 @@ async fn mysql_auth_backend_reads_all_current_rows() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn unusable_mysql_is_rejected_with_the_fix() {
     // MySQL limits lock names to 64 characters, and the migration lock is named after the database.
     let database = "d".repeat(64);
@@ -119,6 +122,7 @@ async fn unusable_mysql_is_rejected_with_the_fix() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_encoding_must_hold_all_of_unicode() {
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let create = |encoding: &str| {

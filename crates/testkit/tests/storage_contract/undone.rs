@@ -11,6 +11,7 @@ const MANY: usize = 2_100;
 const UNWANTED: &str = "tybalt@capulet.example";
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn closing_retries_after_a_deadlock_on_postgres() {
     let undo = "CREATE SEQUENCE tries; \
                 CREATE FUNCTION collide() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
@@ -21,6 +22,7 @@ async fn closing_retries_after_a_deadlock_on_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn closing_retries_after_a_deadlock_on_mysql() {
     // A session variable survives the rollback, and the writer keeps its connection after a deadlock.
     let undo = "CREATE TRIGGER collide BEFORE INSERT ON message_log FOR EACH ROW \
@@ -43,6 +45,7 @@ async fn expect_written_on_close(kind: Kind, undo: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn closing_reports_messages_not_written_on_postgres() {
     let refuse = format!(
         "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
@@ -54,6 +57,7 @@ async fn closing_reports_messages_not_written_on_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn closing_reports_messages_not_written_on_mysql() {
     let refuse = format!(
         "CREATE TRIGGER refuse BEFORE INSERT ON message_log FOR EACH ROW \

@@ -150,6 +150,7 @@ async fn versions_older_than_configured_are_refused() {
 
 /// OpenSSL still supports versions and ciphers that rustls never had.
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn obsolete_versions_and_weak_ciphers_are_refused() {
     for options in [
         &["-tls1_1"][..],

@@ -77,6 +77,7 @@ proptest! {
 
 /// RFC 9325 §3.5. OpenSSL's client renegotiates on the input `R`.
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn renegotiation_is_refused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut child = Command::new(testenv::Prerequisite::Utilities.program("openssl").unwrap())

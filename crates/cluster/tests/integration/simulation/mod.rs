@@ -21,6 +21,7 @@ mod worlds;
 
 /// One test, because each test runs in its own process, and each would simulate all worlds again.
 #[test]
+#[ignore = "slow"]
 fn the_invariants_hold_in_every_world() {
     one_group::at_most_one_group_may_act();
     the_dead::a_node_that_was_declared_dead_never_acts();
