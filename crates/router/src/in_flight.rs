@@ -220,14 +220,15 @@ impl InFlight {
 
     /// Records that a session moved here from `node` and brought the row. `generation` is that of the session here.
     ///
-    /// Returns true if the session left this node with the same row before. Then `node` is not an origin of the row.
+    /// Returns true if the session left this node with the same row before, or if this node sent the row out and
+    /// still awaits its release. Then `node` is not an origin of the row: each node would wait for the other.
     pub(crate) fn arrive_transferred(&self, row: LogId, session: &Jid, node: u64, generation: u64) -> bool {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();
         entry.add_local(generation);
         let before = entry.transferred.len();
         entry.transferred.retain(|(jid, _, _)| jid != session);
-        let is_back = entry.transferred.len() < before;
+        let is_back = entry.transferred.len() < before || !entry.sent_to.is_empty();
         if !is_back {
             entry.add_origin((node, generation));
         }

@@ -127,7 +127,7 @@ pub(crate) enum MessageOutcome {
     Acknowledged,
     /// The session has ended or moved without an acknowledgement. The row can go to another session.
     GivenBack,
-    /// The session has moved back with the row to the node that it came from.
+    /// The session has moved with the row to a node that the row came from.
     MovedBack,
     /// The session has lost its connection and keeps a copy. The row can go to another session that asks for it.
     Disconnected,

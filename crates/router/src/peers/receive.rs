@@ -214,7 +214,7 @@ impl Router {
         if outcome == MessageOutcome::Disconnected {
             account.set_has_waiting(true);
         }
-        let mut is_freed = false;
+        let mut is_replay_due = false;
         for row in rows {
             let origins = account.in_flight().release_remote(row, node, generation);
             // Also if the session had lost its connection before.
@@ -223,10 +223,15 @@ impl Router {
             }
             if let Some(origins) = origins {
                 self.notify_released(&account, &origins, row, outcome);
-                is_freed = true;
+                is_replay_due |= outcome == MessageOutcome::GivenBack;
+                // The session that brought the row back may have ended before this notice arrived.
+                if outcome == MessageOutcome::MovedBack && origins.is_empty() {
+                    account.set_has_waiting(true);
+                    is_replay_due = true;
+                }
             }
         }
-        if is_freed && outcome == MessageOutcome::GivenBack {
+        if is_replay_due {
             self.spawn_replay(account);
         }
     }

@@ -22,4 +22,5 @@ mod slow_links;
 mod stanza_ids;
 mod strangers;
 mod traces;
+mod transfer;
 mod trust;

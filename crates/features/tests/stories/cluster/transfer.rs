@@ -1,0 +1,23 @@
+//! Sessions that move between nodes with unacknowledged messages (XEP-0198 §5).
+
+use crate::offline::{ids, numbered, romeo_and_juliet};
+
+#[tokio::test]
+async fn a_row_that_moves_to_its_writer_is_released_on_every_node() {
+    for moves in [vec![(2, 1)], vec![(2, 3), (3, 1)]] {
+        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+        for &(from, to) in &moves {
+            juliet = cluster.resume(&juliet, from, to).await;
+        }
+        assert_eq!(ids(&mut juliet), ["1"]);
+        juliet.acknowledges();
+        cluster.settle().await;
+
+        for node in 1..=3 {
+            let account = cluster.harness(node).account("juliet@localhost").await;
+            assert_eq!(account.in_flight_usage().rows, 0, "node {node} after {moves:?}");
+        }
+    }
+}
