@@ -23,6 +23,9 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for the old node to forward everything. Longer than the old node waits for other nodes.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a returning session's previous transfer to free its full JID on this node.
+const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(2);
+const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Sessions that have moved here while their old node still forwards stanzas. By generation here, with the ID of the
 /// old node.
@@ -94,6 +97,8 @@ impl Router {
         if (entry.jid.bare_str(), entry.account) != (account.jid.as_str(), account.id.get()) {
             return Err(TransferError::Unknown);
         }
+        self.wait_for_departure(&entry.jid).await;
+
         let remaining = if is_replay_due {
             Remaining::Rows(None)
         } else {
@@ -143,6 +148,20 @@ impl Router {
                 Err(TransferError::Unknown)
             }
         }
+    }
+
+    /// Waits until a session that is moving away has left the directory.
+    ///
+    /// Requests overtake frames, so a session can return before [`Frame::SessionMoved`] is handled. That frame cannot be
+    /// inferred from the return: stanzas that precede it on the link must still reach the old session.
+    async fn wait_for_departure(&self, full: &Jid) {
+        let departed = async {
+            while self.is_transferring(full) && self.directory().find(full).is_some() {
+                tokio::time::sleep(DEPARTURE_POLL_INTERVAL).await;
+            }
+        };
+        // After a timeout the directory reports the conflict.
+        let _ = tokio::time::timeout(DEPARTURE_TIMEOUT, departed).await;
     }
 
     /// Tells the old node that the session has moved, so that it forwards what waits there.

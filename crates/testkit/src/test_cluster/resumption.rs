@@ -25,6 +25,16 @@ impl ClusterHarness {
     /// # Panics
     /// If its session does not move.
     pub async fn resume(&self, client: &Client, from: u64, to: u64) -> Client {
+        let client = self.resume_unsettled(client, from, to).await;
+        self.settle().await;
+        client
+    }
+
+    /// Like [`Self::resume`], but delivers no frames.
+    ///
+    /// # Panics
+    /// If the session does not move.
+    pub async fn resume_unsettled(&self, client: &Client, from: u64, to: u64) -> Client {
         let session = client.session.clone();
         let stream = DetachedStream {
             session: session.clone(),
@@ -39,7 +49,6 @@ impl ClusterHarness {
             .router
             .take_over_session(&account, session.client.clone(), Bytes::new());
         let (session, _) = request.await.expect("the other node has the stream");
-        self.settle().await;
         there.client_of(session)
     }
 }

@@ -1,6 +1,8 @@
 //! Sessions that move between nodes with unacknowledged messages (XEP-0198 §5).
 
-use crate::offline::{ids, numbered, romeo_and_juliet};
+use std::time::Duration;
+
+use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
 
 #[tokio::test]
 async fn a_row_that_moves_to_its_writer_is_released_on_every_node() {
@@ -20,4 +22,22 @@ async fn a_row_that_moves_to_its_writer_is_released_on_every_node() {
             assert_eq!(account.in_flight_usage().rows, 0, "node {node} after {moves:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_session_can_return_before_its_old_node_has_handled_the_move() {
+    let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    let away = cluster.resume_unsettled(&juliet, 2, 3).await;
+
+    let late_frames = async {
+        // Longer than node 3 may wait for the database before it answers.
+        tokio::time::sleep(Duration::from_millis(400)).await;
+        cluster.settle().await;
+    };
+    let (mut juliet, ()) = tokio::join!(cluster.resume_unsettled(&away, 3, 2), late_frames);
+    romeo.sends(&numbered(2)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1", "2"]);
 }
