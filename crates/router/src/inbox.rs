@@ -305,10 +305,12 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// Removes and returns the next stanzas of a session that has no task any more. [`Self::take_held`] returns the
-    /// messages that must wait longer.
-    pub(crate) fn take(&self) -> VecDeque<Waiting> {
-        self.state.lock().drain()
+    /// Removes and returns the next stanzas of a session that has no task any more, and separately the messages
+    /// that wait for stored ones. One lock covers both, so that a concurrent replay cannot leave older messages behind.
+    pub(crate) fn take_parts(&self) -> (VecDeque<Waiting>, VecDeque<Waiting>) {
+        let mut state = self.state.lock();
+        let waiting = state.drain();
+        (waiting, state.take_held())
     }
 
     /// Closes the inbox and returns all stanzas in it. The session's task calls this when it ends.

@@ -190,11 +190,6 @@ impl Inbox {
         state.held.holders == 0 && state.held.remaining == Remaining::Nothing && state.deferred_remote.is_none()
     }
 
-    /// Removes and returns the messages that wait for stored ones, also those from other nodes.
-    pub(crate) fn take_held(&self) -> VecDeque<Waiting> {
-        self.state.lock().take_held()
-    }
-
     /// Queues the messages that were held back, if nothing holds them any more.
     fn release_held(&self, mut state: StateGuard<'_>) {
         if !state.held.is_active() {
@@ -209,7 +204,7 @@ impl Inbox {
 }
 
 impl State {
-    /// See [`Inbox::take_held`].
+    /// Removes and returns the messages that wait for stored ones, also those from other nodes.
     pub(super) fn take_held(&mut self) -> VecDeque<Waiting> {
         let held = mem::take(&mut self.held.queue);
         let deferred_remote = self.deferred_remote.as_mut().map(mem::take);

@@ -108,7 +108,7 @@ fn unread_rows_are_returned_when_a_session_ends_or_moves() {
     }
     assert_eq!(taken(&inbox), (vec!["1".to_owned()], true));
     inbox.push(delivery("4")).unwrap();
-    assert_eq!(ids(inbox.take()), [".2", ".3", "4"]);
+    assert_eq!(ids(inbox.take_parts().0), [".2", ".3", "4"]);
     inbox.refill(read(&[2, 3]));
     inbox.push(row(5)).unwrap();
     inbox.push(row(6)).unwrap();
@@ -155,7 +155,7 @@ fn deferred_stanzas_follow_those_replayed_from_the_log() {
     inbox.push_remote(delivery("4")).unwrap();
     assert_eq!(inbox.waiting(), 4);
     inbox.release_deferred();
-    assert_eq!(ids(inbox.take()), ["1", "2", "3", "4"]);
+    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4"]);
     inbox.push_remote(delivery("5")).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["5"]);
 }
@@ -219,7 +219,7 @@ fn near_the_size_limit_only_rows_are_kept() {
     }
     // A stanza that cannot wait in the log still finds room.
     inbox.push(delivery("x")).unwrap();
-    assert_eq!(ids(inbox.take()), ["1", "2", "3", ".4", ".5", ".6", "x"]);
+    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", ".4", ".5", ".6", "x"]);
     assert_eq!(inbox.waiting_bytes(), 0);
     inbox.push(large(7)).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["7"]);
@@ -387,7 +387,7 @@ fn stored_messages_beyond_the_size_limit_stay_in_the_log() {
         inbox.push_stored(large(number)).unwrap();
         assert_eq!(inbox.is_behind(), number >= 4, "{number}");
     }
-    assert_eq!(ids(inbox.take()), ["1", "2", "3", "4", ".5", ".6"]);
+    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4", ".5", ".6"]);
     assert!(!inbox.is_behind());
 }
 
@@ -449,8 +449,9 @@ fn a_session_that_moves_takes_deferred_messages_apart_from_the_others() {
     inbox.push_remote(delivery("2")).unwrap();
     inbox.push(delivery("1")).unwrap();
     assert!(!inbox.has_all_stored());
-    assert_eq!(ids(inbox.take_held()), ["2"]);
-    assert_eq!(ids(inbox.take()), ["1"]);
+    let (waiting, held) = inbox.take_parts();
+    assert_eq!(ids(held), ["2"]);
+    assert_eq!(ids(waiting), ["1"]);
     inbox.push_remote(delivery("3")).unwrap();
     let (waiting, held) = inbox.close_and_take_parts();
     assert_eq!((ids(waiting), ids(held)), (vec![], vec!["3".to_owned()]));

@@ -72,7 +72,7 @@ impl Router {
         let (waiting, mut held) = if is_complete {
             session.inbox.close_and_take_parts()
         } else {
-            (session.inbox.take(), session.inbox.take_held())
+            session.inbox.take_parts()
         };
         let mut waiting: VecDeque<_> = undelivered.into_iter().map(Waiting::Whole).chain(waiting).collect();
         waiting.retain(|one| !self.send_transferred(session, to, moved_to.generation, one, false));
