@@ -20,9 +20,11 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Timeout for the task that has the stream to release it, and again for commits in progress. Together they are shorter
-/// than the other node's timeout.
-const RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
+/// Timeout for the task that has the stream to release it. The resumption fails if it expires. Together with
+/// [`COMMIT_TIMEOUT`] and the router's log flush, it must be shorter than the other node's request timeout.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for commits in progress. If it expires, the client resends the affected stanzas.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Request for a stream. The client has authenticated as this account.
 #[derive(Serialize, Deserialize)]
@@ -139,7 +141,7 @@ async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
     let Some(mut bound) = request_stream(&resumption, RELEASE_TIMEOUT).await else {
         return DetachResult::Unknown;
     };
-    match synchronize(server, &mut bound, request.h, RELEASE_TIMEOUT).await {
+    match synchronize(server, &mut bound, request.h, COMMIT_TIMEOUT).await {
         Ok(received) => {
             server.resumptions.remove(&resumption);
             DetachResult::Stream(pack(bound, request.h, received))

@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// Timeout for other nodes to answer whether they have the session. A client whose stream no node has binds a new
-/// resource after that.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// resource after that. Longer than the old node may take to detach the stream and flush its log.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the old node to forward everything. Longer than the old node waits for other nodes.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a returning session's previous transfer to free its full JID on this node.
