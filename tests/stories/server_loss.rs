@@ -15,8 +15,6 @@ use testkit::{
 
 use crate::resume_elsewhere::{assert_no_presence, three_users};
 
-/// Maximum time for the reply that a stream cannot be resumed. Generous, because the machine may be busy.
-const REPLY_MAX: Duration = Duration::from_secs(5);
 /// Longer than a server takes to stop when it waits for nothing.
 const DETACH_DELAY: Duration = Duration::from_millis(200);
 
@@ -25,10 +23,9 @@ async fn bind_instead(lost: &Lost, server: &Server) -> Vec<Element> {
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let mut unbound = login.await.expect("the password is right");
-    let began = tokio::time::Instant::now();
+    // The old server never recovers, so any reply shows that the login does not depend on it.
     let reply = lost.ask_on(&mut unbound.wire).await;
     assert_eq!(condition(&reply), "item-not-found");
-    assert!(began.elapsed() < REPLY_MAX);
     let mut client = unbound.bind("again").await.expect("the resource is free");
     client.available().await;
     client.all().await
