@@ -59,6 +59,8 @@ pub(crate) struct ClusterState {
     /// [`Frame::MessagesWaiting`] frames, by node, that were sent while the log could not be written. At most one per
     /// account and node.
     premature: Mutex<HashSet<(u64, Bytes)>>,
+    /// Blocked rows that no task has picked up for their second deletion yet (`late_acks`).
+    pub(super) late_acks: Arc<Mutex<Vec<Acknowledged>>>,
     /// Nodes whose links are crowded, each with the time of the next attempt to send a delayed frame.
     crowded_until: Mutex<HashMap<u64, Instant>>,
     /// Whether this node has sent its clients away, because it is fenced.
@@ -92,6 +94,7 @@ impl ClusterState {
             log_completion: LogCompletion::default(),
             after_commit: Mutex::default(),
             premature: Mutex::default(),
+            late_acks: Arc::default(),
             crowded_until: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
             busy: AtomicUsize::new(0),

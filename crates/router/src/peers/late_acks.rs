@@ -63,8 +63,20 @@ impl ClusterState {
             row.in_flight.block(row.row);
             self.storage.log().acknowledge(row.account, [row.row]);
         }
+
+        // One acknowledgement can cover many rows. They share a task and a flush.
+        let mut batch = self.late_acks.lock();
+        let has_task = !batch.is_empty();
+        batch.extend(rows);
+        drop(batch);
+        if has_task {
+            return;
+        }
+
+        let batch = Arc::clone(&self.late_acks);
         let log = self.storage.log().clone();
         tokio::spawn(async move {
+            let rows = std::mem::take(&mut *batch.lock());
             tokio::time::sleep(LATE_WRITE_TIMEOUT).await;
             for row in &rows {
                 log.acknowledge(row.account, [row.row]);
