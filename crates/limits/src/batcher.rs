@@ -8,7 +8,11 @@ use crate::{Limit, limit::Meter};
 
 /// Items that wait for a write. Clones share them. No task runs while nothing waits.
 ///
-/// ```ignore
+/// ```
+/// # use tokio::time::{Duration, sleep};
+/// # const INTERVAL: Duration = Duration::from_secs(1);
+/// # async fn write(_batch: Vec<u32>) {}
+/// # fn enqueue(batcher: &limits::Batcher<u32>, item: u32) {
 /// if let Some(batches) = batcher.add(item, 1) {
 ///     tokio::spawn(async move {
 ///         for batch in batches {
@@ -17,6 +21,7 @@ use crate::{Limit, limit::Meter};
 ///         }
 ///     });
 /// }
+/// # }
 /// ```
 pub struct Batcher<T>(Arc<Shared<T>>);
 
