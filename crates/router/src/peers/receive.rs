@@ -39,7 +39,11 @@ impl Router {
         let account = entry
             .priority
             .and_then(|_| self.accounts().cached(entry.jid.bare_str()));
+        let predecessor = self.directory().find(&entry.jid);
         let before = self.cluster_state().remote_sessions.put(entry);
+        if let Some(session) = predecessor {
+            self.cluster_state().outgoing_transfers.on_published(&session, node);
+        }
         if let (None, Some(account)) = (&before, account)
             && account.last_waiting().is_some()
         {

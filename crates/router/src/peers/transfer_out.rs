@@ -49,6 +49,8 @@ pub(super) struct OutgoingTransfer {
     pub(super) undelivered: VecDeque<Delivery>,
     /// Nodes that send nothing more to the session here.
     pub(super) flushed: HashSet<u64>,
+    /// The replicated directory has reported the new entry, and is more recent than the new node's notice from then on.
+    is_successor_published: bool,
     /// Set when the new node has taken the session over.
     pub(super) moved_to: Option<MovedTo>,
 }
@@ -67,6 +69,13 @@ impl OutgoingTransfers {
         let outgoing_transfers = self.by_generation.lock();
         let transfer = outgoing_transfers.get(&generation)?;
         (transfer.session.jid == *full).then(|| transfer.session.clone())
+    }
+
+    /// Records that the replicated directory places the full JID of a local session on `node`.
+    pub(super) fn on_published(&self, session: &Session, node: u64) {
+        if let Some(transfer) = self.by_generation.lock().get_mut(&session.generation) {
+            transfer.is_successor_published |= transfer.to == node;
+        }
     }
 
     /// Removes and returns the transfer of a session that has not moved.
@@ -160,6 +169,7 @@ impl Router {
             to: node,
             undelivered,
             flushed: HashSet::new(),
+            is_successor_published: false,
             moved_to: None,
         };
         self.cluster_state()
@@ -212,7 +222,7 @@ impl Router {
     /// Handles the takeover of a session by the node that asked for it.
     pub(super) fn on_session_moved(self: &Arc<Self>, node: u64, generation: u64, entry: SessionEntry) {
         let must_flush: HashSet<u64> = self.cluster_state().peers().nodes().into_iter().collect();
-        let session = {
+        let (session, is_published) = {
             let mut outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
             let Some(transfer) = outgoing_transfers.get_mut(&generation) else {
                 return;
@@ -226,7 +236,7 @@ impl Router {
                 generation: entry.generation,
                 must_flush,
             });
-            transfer.session.clone()
+            (transfer.session.clone(), transfer.is_successor_published)
         };
         // The new entry is added before the session is removed here, so that a lookup always finds one of them.
         let is_known = self
@@ -234,7 +244,7 @@ impl Router {
             .remote_sessions
             .find(&entry.jid)
             .is_some_and(|known| known.is_same(&entry));
-        if !is_known {
+        if !is_known && !is_published {
             self.cluster_state().remote_sessions.put(entry);
         }
         // This order matters: a sender that still has the session finds it retired, looks again, and must find only the

@@ -41,3 +41,14 @@ async fn a_session_can_return_before_its_old_node_has_handled_the_move() {
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), ["1", "2"]);
 }
+
+#[tokio::test]
+async fn late_notice_of_a_move_does_not_replace_a_newer_location() {
+    let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+    let juliet = cluster.resume_unsettled(&juliet, 2, 3).await;
+    let juliet = cluster.resume(&juliet, 3, 1).await;
+
+    let entries = cluster.harness(2).router.remote_sessions(&juliet.session.account.jid);
+    let nodes: Vec<u64> = entries.iter().map(|entry| entry.node).collect();
+    assert_eq!(nodes, [1]);
+}
