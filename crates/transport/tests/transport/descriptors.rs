@@ -23,10 +23,18 @@ impl Drop for Server {
 
 #[test]
 fn listener_recovers_after_running_out_of_descriptors() {
+    // The test runs itself again as the server, because the limit applies to a whole process.
+    if std::env::var_os(CHILD).is_some() {
+        return child_process();
+    }
     let child = Command::new("sh")
         .args(["-c", r#"ulimit -n 128 && exec "$0" "$@""#])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "descriptors::child_process", "--ignored", "--nocapture"])
+        .args([
+            "--exact",
+            "descriptors::listener_recovers_after_running_out_of_descriptors",
+            "--nocapture",
+        ])
         .env(CHILD, "1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -62,12 +70,8 @@ fn visit(address: SocketAddr) -> std::io::Result<String> {
     Ok(text)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "runs as the child of the test above"]
+#[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 async fn child_process() {
-    if std::env::var_os(CHILD).is_none() {
-        return;
-    }
     let (address, _stop) = listen(ListenerSettings::default(), &default_limiter(), |connection| {
         let _ = connection.socket.try_write(b"hello");
     });
