@@ -5,10 +5,10 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::command::{self, cargo};
+use crate::install::tools;
 use crate::layers;
 use crate::metadata::Metadata;
 use crate::names;
-use crate::test::tools;
 use crate::xeps;
 
 /// Runs every check, also after one has failed; true if all succeed.

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::install::tools;
 use crate::metadata::Metadata;
-use crate::test::tools;
 use crate::{command, install};
 
 /// Name, version and hash of the package, and how to change them.

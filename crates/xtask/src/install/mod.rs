@@ -2,6 +2,8 @@
 
 mod apt;
 mod conda;
+pub(crate) mod system;
+pub(crate) mod tools;
 
 use std::fs;
 use std::path::Path;

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::create_empty;
 use crate::command::{self, cargo};
 use crate::install;
-use crate::test::tools;
+use crate::install::tools;
 
 const PREFACE: &str = include_str!("../../../../docker/licenses/preface.txt");
 const JAVASCRIPT: &str = include_str!("../../../../docker/licenses/javascript.txt");

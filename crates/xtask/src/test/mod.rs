@@ -7,8 +7,6 @@ mod disk;
 mod earlier;
 mod fuzz;
 mod report;
-mod system;
-pub(crate) mod tools;
 
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
@@ -23,7 +21,7 @@ use self::databases::Databases;
 pub(crate) use self::fuzz::fuzz;
 use self::report::Report;
 use crate::command::{self, cargo};
-use crate::install;
+use crate::install::{self, system, tools};
 use crate::metadata::{Crate, Metadata};
 
 /// Path of the report of all runs, below the target directory.

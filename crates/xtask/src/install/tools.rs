@@ -87,13 +87,13 @@ const JAVA: &[&str] = &[
 const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy";
 
 /// Tools for running tests.
-pub(super) struct Tools {
+pub(crate) struct Tools {
     /// The test runner nextest. Without it, Cargo's own test runner is used.
-    pub(super) nextest: Option<PathBuf>,
+    pub(crate) nextest: Option<PathBuf>,
 }
 
 /// Installs missing tools. If one cannot be installed, the tests that need it fail and say so.
-pub(super) fn install(target: &Path) -> Tools {
+pub(crate) fn install(target: &Path) -> Tools {
     let tools = target.join("tools");
     let python = tools.join("python");
     let installed = install_python(&python)
