@@ -39,7 +39,7 @@ jobs:
         if: github.ref_type == 'tag'
         run: test "v$(cargo pkgid -p hearth | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
       - uses: mamba-org/setup-micromamba@v2
-      - run: cargo xtask package --test
+      - run: cargo xtask package --yes --test
       - uses: actions/upload-artifact@v4
         with:
           name: package-${{ matrix.runner }}

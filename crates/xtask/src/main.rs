@@ -51,6 +51,7 @@ cargo xtask package          build a Debian package, a container image and a tar
     --binary FILE            pack this program instead of making a release build
     --image-files DIRECTORY  only write the files of the container image, for docker/Dockerfile
     --test [PART]…           test them, too (as root); parts: deb, containers, chart, monitoring, workflows
+    --yes                    install missing system packages without asking
 
 Exit status: 0 success, 1 failure, 2 wrong usage.
 ";

@@ -50,7 +50,7 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
         directory.display()
     );
     if tools::node(target).is_none() {
-        install::apt(&[("npm", "npm")]);
+        install::apt(&[("npm", "npm")], install::Consent::Ask)?;
     }
     let node = tools::node(target).context("npm is missing: install Node.js, for example Debian's package npm")?;
     println!("installing {package}");

@@ -1,58 +1,67 @@
-//! Debian packages, by apt.
+//! System-wide installation of Debian packages. This is the only installer that changes the host, so it needs consent.
 
 use std::io::IsTerminal as _;
 use std::path::Path;
 use std::process::Command;
 
+use anyhow::{Context, Result, ensure};
+
 use crate::command;
 
-/// Installs packages without starting their services: `invoke-rc.d` and systemd ask policy-rc.d, which refuses
-/// meanwhile. An existing policy-rc.d is restored afterwards.
-const INSTALL: &str = r#"
-set -eu
-exec 9>/run/lock/hearth-test-packages
-flock 9
-policy=/usr/sbin/policy-rc.d
-kept=$policy.kept-by-hearth
-restore() { rm -f "$policy"; [ ! -e "$kept" ] || mv "$kept" "$policy"; }
-[ -e "$kept" ] || [ ! -e "$policy" ] || mv "$policy" "$kept"
-trap restore EXIT
-trap 'exit 1' HUP INT TERM
-printf '#!/bin/sh\nexit 101\n' >"$policy"
-chmod 755 "$policy"
-export DEBIAN_FRONTEND=noninteractive
-apt-get -o DPkg::Lock::Timeout=600 -qq update
-apt-get -o DPkg::Lock::Timeout=600 -qq --yes --no-install-recommends install "$@" >/dev/null
-"#;
+/// Whether the user has agreed to install system packages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// Prompt on the terminal, and fail without one.
+    #[default]
+    Ask,
+    /// The user passed `--yes`.
+    Given,
+}
 
-/// Installs the packages of the programs that are missing. Each pair has a program, or the absolute path of a file, and
-/// its package. If that is not possible, it prints the names of the packages.
-pub(crate) fn apt(needed: &[(&str, &str)]) {
-    apt_packages(&missing_packages(needed));
+/// Installs the packages of missing programs, leaving their services stopped and disabled. Each pair has a program, or
+/// the absolute path of a file, and its package.
+pub(crate) fn apt(needed: &[(&str, &str)], consent: Consent) -> Result<()> {
+    apt_packages(&missing_packages(needed), consent)
 }
 
 /// The packages of the programs and files that are missing.
-pub(crate) fn missing_packages<'a>(needed: &[(&str, &'a str)]) -> Vec<&'a str> {
+pub(super) fn missing_packages<'a>(needed: &[(&str, &'a str)]) -> Vec<&'a str> {
     let missing = needed.iter().filter(|(program, _)| !is_installed(program));
     missing.map(|(_, package)| *package).collect()
 }
 
-/// Installs these packages. If that is not possible, it prints their names.
-pub(crate) fn apt_packages(packages: &[&str]) {
+pub(super) fn apt_packages(packages: &[&str], consent: Consent) -> Result<()> {
     if packages.is_empty() {
-        return;
+        return Ok(());
     }
     let names = packages.join(" ");
-    println!("installing {names}");
-    let Some(mut shell) = root_shell() else {
-        println!("cannot install them: apt-get and root or sudo are needed. Please install them yourself.");
-        return;
-    };
-    match shell.args(["-c", INSTALL, "install"]).args(packages).status() {
-        Ok(status) if status.success() => {}
-        Ok(status) => println!("cannot install {names}: apt-get ended with {status}"),
-        Err(error) => println!("cannot install {names}: cannot start a shell as root: {error}"),
+    let mut shell = root_shell()
+        .with_context(|| format!("installing system packages requires apt-get and root or sudo; missing: {names}"))?;
+    if consent == Consent::Ask {
+        ask(&names)?;
     }
+
+    println!("installing system packages: {names}");
+    shell.args(["-c", include_str!("apt.sh"), "install"]).args(packages);
+    ensure!(command::succeeds(&mut shell)?, "cannot install {names}");
+    Ok(())
+}
+
+fn ask(names: &str) -> Result<()> {
+    ensure!(
+        std::io::stdin().is_terminal(),
+        "system packages are missing: {names}\nInstall them, or pass --yes to let apt do it."
+    );
+    eprintln!("These system packages are missing: {names}");
+    eprint!("Install them and their dependencies with apt? Their services stay disabled. [y/N] ");
+
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    ensure!(
+        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"),
+        "installation declined"
+    );
+    Ok(())
 }
 
 /// Servers are in /usr/sbin, which only root has in `PATH`. An absolute path replaces that directory.

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-pub(crate) use self::apt::{apt, apt_packages, missing_packages};
+pub(crate) use self::apt::{Consent, apt};
 pub(crate) use self::conda::conda;
 
 /// File in each directory that lists what was installed there.

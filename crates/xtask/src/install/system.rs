@@ -4,7 +4,9 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::install;
+use anyhow::Result;
+
+use super::apt::{self, Consent};
 
 /// Programs and paths, each with the package that contains it.
 const NEEDED: &[(&str, &str)] = &[
@@ -44,16 +46,16 @@ const NEEDED: &[(&str, &str)] = &[
     ("turnserver", "coturn"),
 ];
 
-/// Installs missing packages. If that is not possible, it prints their names, and the tests that need them fail.
-pub(crate) fn install() {
-    let mut missing = install::missing_packages(NEEDED);
+/// Installs missing packages.
+pub(crate) fn install(consent: Consent) -> Result<()> {
+    let mut missing = apt::missing_packages(NEEDED);
     if !has_postgresql() {
         missing.push("postgresql");
     }
     if !has_python_venv() {
         missing.push("python3-venv");
     }
-    install::apt_packages(&missing);
+    apt::apt_packages(&missing, consent)
 }
 
 /// Debian has a directory for each version, none of them in `PATH`.

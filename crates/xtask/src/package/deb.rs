@@ -25,7 +25,6 @@ mv zsh/site-functions zsh/vendor-completions
 
 /// Writes the package, and returns its path.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
-    install::apt(&[("dpkg-shlibdeps", "dpkg-dev"), ("xz", "xz-utils")]);
     let directory = stage.target.join("packaging/deb");
     create_empty(&directory)?;
     copy(&command::root().join("docker/debian/."), &directory)?;

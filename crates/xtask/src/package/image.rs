@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 use super::stage::Stage;
 use super::{copy, create_empty};
-use crate::{command, install};
+use crate::command;
 
 /// Parts of the stage that the image needs. It has no use for man pages and completions.
 const STAGED: &[&str] = &["bin/hearth", "share/hearth", "share/doc/hearth"];
@@ -28,7 +28,6 @@ const TEXTS: &[(&str, &str)] = &[
 
 /// Builds the image, and writes it into an archive for `docker load` and `podman load`.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
-    install::apt(&[("buildah", "buildah")]);
     let work = stage.target.join("packaging/image");
     create_empty(&work)?;
     collect_files(stage, &work.join("files"))?;

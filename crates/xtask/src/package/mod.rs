@@ -17,10 +17,18 @@ use anyhow::{Context, Result};
 
 use self::stage::Stage;
 use crate::command;
+use crate::install::{self, Consent};
 use crate::metadata::Metadata;
 
 /// Functions that each write one file into the output directory, and return its path.
 const ARTEFACTS: &[fn(&Stage) -> Result<PathBuf>] = &[deb::build, tarball::build, image::build];
+
+/// Programs that build the artefacts, each with its Debian package.
+const PACKAGING_TOOLS: &[(&str, &str)] = &[
+    ("buildah", "buildah"),
+    ("dpkg-shlibdeps", "dpkg-dev"),
+    ("xz", "xz-utils"),
+];
 
 /// Options of the command line.
 #[derive(Default)]
@@ -31,6 +39,8 @@ pub(crate) struct Options {
     image_files: Option<PathBuf>,
     /// Parts to test. None without `--test`.
     parts: Vec<&'static test::Part>,
+    /// Whether missing system packages may be installed without asking.
+    consent: Consent,
 }
 
 impl Options {
@@ -42,6 +52,7 @@ impl Options {
             match word {
                 "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
                 "--image-files" => options.image_files = Some(words.next()?.into()),
+                "--yes" => options.consent = Consent::Given,
                 "--test" => {
                     let names = std::iter::from_fn(|| words.next_if(|word| !word.starts_with('-')));
                     options.parts = test::select(&names.collect::<Vec<_>>())?;
@@ -62,8 +73,9 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
         return Ok(true);
     }
     // First, so that a missing tool does not show only after the long build.
-    let path = test::install_tools(&options.parts, &target)?;
+    let path = test::install_tools(&options.parts, &target, options.consent)?;
     if options.parts.is_empty() || options.parts.iter().any(|part| part.needs_artefacts) {
+        install::apt(PACKAGING_TOOLS, options.consent)?;
         let stage = Stage::build(&target, program.as_deref())?;
         pack(&stage)?;
         program = Some(stage.program());

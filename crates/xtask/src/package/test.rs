@@ -6,7 +6,8 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::command::{self, cargo};
-use crate::{install, run};
+use crate::install::{self, Consent};
+use crate::run;
 
 /// Tests that can be run by themselves.
 pub(super) struct Part {
@@ -89,10 +90,10 @@ pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
 }
 
 /// Installs the programs that these parts need. Returns a value of `PATH` that has them.
-pub(super) fn install_tools(parts: &[&Part], target: &Path) -> Result<OsString> {
+pub(super) fn install_tools(parts: &[&Part], target: &Path, consent: Consent) -> Result<OsString> {
     let mut path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
     for part in parts {
-        install::apt(part.apt);
+        install::apt(part.apt, consent)?;
         if !part.conda.is_empty() {
             path.insert(0, install::conda(target, part.conda)?);
         }

@@ -30,7 +30,7 @@ pub(crate) fn fuzz(names: &[&str]) -> Result<bool> {
     let source = command::root().join("crates/fuzz");
     let targets = choose(&source, names)?;
     // The source code of libFuzzer is C++.
-    install::apt(&[("c++", "g++")]);
+    install::apt(&[("c++", "g++")], install::Consent::Ask)?;
     let mut build = cargo(["build", "--profile", "fuzz", "-p", "fuzz", "--features", "libfuzzer"]);
     if !command::succeeds(build.env("RUSTC_WORKSPACE_WRAPPER", source.join("instrument.sh")))? {
         return Ok(false);

@@ -125,7 +125,10 @@ pub(crate) fn soak(earlier: Option<&str>, filters: &[&str]) -> Result<bool> {
 
 /// Makes the pictures of the manual, with a test that no other run includes; true if it passes.
 pub(crate) fn pictures() -> Result<bool> {
-    install::apt(&[("/usr/share/fonts/opentype/inter", "fonts-inter")]);
+    install::apt(
+        &[("/usr/share/fonts/opentype/inter", "fonts-inter")],
+        install::Consent::Ask,
+    )?;
     let Some(setup) = Setup::prepare("debug")? else {
         return Ok(false);
     };
@@ -152,7 +155,7 @@ impl Setup {
     /// Like [`Setup::prepare`], with additional environment variables for the databases and the tests.
     fn prepare_with(profile: &str, mut environment: Vec<(String, OsString)>) -> Result<Option<Self>> {
         let metadata = Metadata::read(&[])?;
-        system::install();
+        system::install(install::Consent::Ask)?;
         let target = &metadata.target_directory;
         let tools = tools::install(target);
         // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
