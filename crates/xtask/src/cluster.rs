@@ -9,6 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::command::{self, cargo};
+use crate::install::{self, Prerequisite};
 use crate::metadata::Metadata;
 use crate::run;
 
@@ -46,6 +47,10 @@ impl Options {
 /// Runs the cluster until it is interrupted; false if the build failed.
 pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
+    let postgres = Prerequisite::Postgres;
+    postgres
+        .provide(&target)
+        .with_context(|| format!("the cluster needs {postgres} ({})", postgres.hint()))?;
     run::install_pages(&target);
     let mut build = if options.is_release {
         cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])
@@ -65,7 +70,8 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     cluster
         .arg(built.join("hearth"))
         .arg(&data)
-        .arg(options.nodes.to_string());
+        .arg(options.nodes.to_string())
+        .env("PATH", install::search_path(&target)?);
     // Replaces this process, so that Ctrl-C and other signals reach the cluster directly.
     bail!("cannot start the cluster: {}", cluster.exec())
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::command::{self, cargo};
-use crate::install::tools;
+use crate::install;
 use crate::layers;
 use crate::metadata::Metadata;
 use crate::names;
@@ -75,7 +75,7 @@ fn report(name: &str, violations: &[String]) -> Result<bool> {
 /// Checks licences, banned crates and sources, and known vulnerabilities if their database was downloaded before.
 fn dependencies(metadata: &Metadata) -> Result<bool> {
     println!("== dependencies");
-    let Some(program) = tools::cargo_deny(&metadata.target_directory) else {
+    let Some(program) = install::cargo_deny(&metadata.target_directory) else {
         println!("skipped: cargo-deny is not installed (`cargo xtask test` installs it)");
         return Ok(true);
     };

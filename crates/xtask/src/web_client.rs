@@ -7,9 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::install::tools;
+use crate::command;
+use crate::install::Node;
 use crate::metadata::Metadata;
-use crate::{command, install};
 
 /// Name, version and hash of the package, and how to change them.
 const PACKAGE: &str = include_str!("../../../web/converse.js.txt");
@@ -49,10 +49,7 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
         "{} contains something else",
         directory.display()
     );
-    if tools::node(target).is_none() {
-        install::apt(&[("npm", "npm")], install::Consent::Ask)?;
-    }
-    let node = tools::node(target).context("npm is missing: install Node.js, for example Debian's package npm")?;
+    let node = Node::provide(target)?;
     println!("installing {package}");
     // Beside the final directory, so that it can be renamed.
     let download = directory.with_extension("new");
@@ -69,8 +66,8 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
 }
 
 /// Downloads the package, checks its hash, and unpacks it. Returns its directory.
-fn unpack(package: &str, hash: &str, node: &Path, download: &Path) -> Result<PathBuf> {
-    let mut pack = Command::new(node.with_file_name("npm"));
+fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<PathBuf> {
+    let mut pack = node.npm()?;
     command::output(pack.args(["pack", package, "--loglevel=error"]).current_dir(download))?;
     let archive = download
         .read_dir()?
@@ -78,7 +75,7 @@ fn unpack(package: &str, hash: &str, node: &Path, download: &Path) -> Result<Pat
         .find(|path| path.extension().is_some_and(|extension| extension == "tgz"))
         .context("npm has downloaded nothing")?;
     let (algorithm, expected) = hash.split_once('-').context("the hash has no algorithm")?;
-    let mut hashing = Command::new(node);
+    let mut hashing = node.command();
     let found = command::output(hashing.args(["-p", HASH_SCRIPT, algorithm]).arg(&archive))?;
     ensure!(
         found.trim() == expected,

@@ -1,9 +1,19 @@
-//! Installs the programs that a task needs, and does nothing if they are there.
+//! Obtains the external programs that tasks need.
+//!
+//! Invariant: only functions that take a [`Consent`] change the host. All others run unprivileged and write only to the
+//! target directory, package caches and temporary directories.
 
 mod apt;
+mod cargo_tools;
 mod conda;
-pub(crate) mod system;
-pub(crate) mod tools;
+mod java;
+mod javascript;
+mod path;
+mod prerequisite;
+mod programs;
+mod python;
+mod system;
+mod unpack;
 
 use std::fs;
 use std::path::Path;
@@ -11,20 +21,38 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 pub(crate) use self::apt::{Consent, apt};
+pub(crate) use self::cargo_tools::{cargo_deny, nextest};
 pub(crate) use self::conda::conda;
+pub(crate) use self::javascript::Node;
+pub(crate) use self::path::search_path;
+pub(crate) use self::prerequisite::Prerequisite;
 
 /// File in each directory that lists what was installed there.
 const INSTALLED_LIST: &str = "installed.txt";
 
-/// Runs `install`, unless the directory's list shows that these packages are installed already.
+/// Installs what only the full test tier needs: system packages, large Python packages and Java libraries.
+pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
+    system::install(consent)?;
+    python::install_full_tier(target)?;
+    java::install(&target.join("tools/java"))
+}
+
+/// Empties the directory and runs `install`, unless these packages are already installed there.
+///
+/// The list of packages is written last, so an interrupted installation starts over.
 pub(crate) fn install_once(directory: &Path, wanted: &[&str], install: impl FnOnce() -> Result<()>) -> Result<()> {
     let list = directory.join(INSTALLED_LIST);
-    let wanted = wanted.join("\n");
-    if fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
+    let contents = wanted.join("\n");
+    if fs::read_to_string(&list).is_ok_and(|installed| installed == contents) {
         return Ok(());
     }
-    println!("installing {}", wanted.replace('\n', ", "));
-    install().with_context(|| format!("cannot install {}", wanted.replace('\n', ", ")))?;
-    fs::write(&list, wanted)?;
-    Ok(())
+
+    let names = wanted.join(", ");
+    println!("installing {names} in {}", directory.display());
+    if directory.exists() {
+        fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+    }
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    install().with_context(|| format!("cannot install {names}"))?;
+    Ok(fs::write(&list, contents)?)
 }

@@ -1,12 +1,11 @@
-//! Debian packages for the tests: database servers, another XMPP server, LDAP servers, a load balancer, an HTTP proxy,
-//! a browser, network tools, a terminal multiplexer, clients, and Java.
+//! System packages for the full test tier: third-party servers and clients, proxies, network tools and Java.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
 use super::apt::{self, Consent};
+use super::python;
 
 /// Programs and paths, each with the package that contains it.
 const NEEDED: &[(&str, &str)] = &[
@@ -47,12 +46,12 @@ const NEEDED: &[(&str, &str)] = &[
 ];
 
 /// Installs missing packages.
-pub(crate) fn install(consent: Consent) -> Result<()> {
+pub(super) fn install(consent: Consent) -> Result<()> {
     let mut missing = apt::missing_packages(NEEDED);
     if !has_postgresql() {
         missing.push("postgresql");
     }
-    if !has_python_venv() {
+    if !python::has_venv() {
         missing.push("python3-venv");
     }
     apt::apt_packages(&missing, consent)
@@ -68,14 +67,4 @@ fn has_postgresql() -> bool {
     versions
         .into_iter()
         .any(|version| version.path().join("bin/initdb").is_file())
-}
-
-/// Debian's python3 contains `venv`, but not `ensurepip`, which it needs.
-fn has_python_venv() -> bool {
-    let mut python = Command::new("python3");
-    python
-        .args(["-c", "import venv, ensurepip"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    python.status().is_ok_and(|status| status.success())
 }

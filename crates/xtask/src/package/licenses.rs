@@ -12,10 +12,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::create_empty;
 use crate::command::{self, cargo};
 use crate::install;
-use crate::install::tools;
 
 const PREFACE: &str = include_str!("../../../../docker/licenses/preface.txt");
 const JAVASCRIPT: &str = include_str!("../../../../docker/licenses/javascript.txt");
@@ -81,9 +79,7 @@ fn npm_packages(target: &Path) -> Result<Vec<Component>> {
     let directory = target.join("tools/licenses");
     let unpacked = |package: &str| directory.join(package.replace('/', "-"));
     install::install_once(&directory, &packages, || {
-        let npm = tools::node(target).context("npm is missing")?.with_file_name("npm");
-        create_empty(&directory)?;
-        let mut pack = Command::new(npm);
+        let mut pack = install::Node::provide(target)?.npm()?;
         pack.args(["pack", "--loglevel=error"]).args(&packages);
         let archives = command::output(pack.current_dir(&directory))?;
         for (package, archive) in packages.iter().zip(archives.lines()) {

@@ -21,7 +21,7 @@ use self::databases::Databases;
 pub(crate) use self::fuzz::fuzz;
 use self::report::Report;
 use crate::command::{self, cargo};
-use crate::install::{self, system, tools};
+use crate::install;
 use crate::metadata::{Crate, Metadata};
 
 /// Path of the report of all runs, below the target directory.
@@ -155,9 +155,11 @@ impl Setup {
     /// Like [`Setup::prepare`], with additional environment variables for the databases and the tests.
     fn prepare_with(profile: &str, mut environment: Vec<(String, OsString)>) -> Result<Option<Self>> {
         let metadata = Metadata::read(&[])?;
-        system::install(install::Consent::Ask)?;
         let target = &metadata.target_directory;
-        let tools = tools::install(target);
+        install::full_tier(target, install::Consent::Ask)?;
+        for prerequisite in install::Prerequisite::ALL {
+            prerequisite.provide(target).context(prerequisite.id())?;
+        }
         // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
         if !std::io::stdout().is_terminal() && !disk::has_incremental_data(target) {
             println!("building without incremental data and debug information");
@@ -182,7 +184,7 @@ impl Setup {
         ]);
         environment.extend(databases.urls());
         Ok(Some(Self {
-            nextest: tools.nextest,
+            nextest: Some(install::nextest(target)?),
             environment,
             _databases: databases,
             metadata,

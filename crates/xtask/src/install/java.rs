@@ -1,0 +1,84 @@
+//! Java client libraries for the full test tier.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::install_once;
+use crate::command;
+
+/// Smack in the version that Spark uses, the client for Openfire's REST API, and everything that they need.
+/// Maven adds nothing to this list.
+const JAVA: &[&str] = &[
+    "org.igniterealtime.smack:smack-core:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-extensions:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-im:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-java11:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-resolver-javax:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-sasl-javax:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-streammanagement:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-tcp:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-xmlparser:4.5.0-rc1",
+    "org.igniterealtime.smack:smack-xmlparser-stax:4.5.0-rc1",
+    "org.jxmpp:jxmpp-core:1.1.0",
+    "org.jxmpp:jxmpp-jid:1.1.0",
+    "org.jxmpp:jxmpp-util-cache:1.1.0",
+    "org.minidns:minidns-core:1.1.1",
+    "org.igniterealtime:rest-api-client:1.1.5",
+    "com.sun.xml.bind:jaxb-core:2.3.0.1",
+    "com.sun.xml.bind:jaxb-impl:2.3.1",
+    "javax.activation:activation:1.1.1",
+    "javax.annotation:javax.annotation-api:1.2",
+    "javax.validation:validation-api:1.1.0.Final",
+    "javax.ws.rs:javax.ws.rs-api:2.0.1",
+    "javax.xml.bind:jaxb-api:2.3.1",
+    "org.eclipse.persistence:org.eclipse.persistence.asm:2.6.0",
+    "org.eclipse.persistence:org.eclipse.persistence.core:2.6.0",
+    "org.eclipse.persistence:org.eclipse.persistence.moxy:2.6.0",
+    "org.glassfish.hk2.external:aopalliance-repackaged:2.5.0-b05",
+    "org.glassfish.hk2.external:javax.inject:2.5.0-b05",
+    "org.glassfish.hk2:hk2-api:2.5.0-b05",
+    "org.glassfish.hk2:hk2-locator:2.5.0-b05",
+    "org.glassfish.hk2:hk2-utils:2.5.0-b05",
+    "org.glassfish.hk2:osgi-resource-locator:1.0.1",
+    "org.glassfish.jersey.bundles.repackaged:jersey-guava:2.24.1",
+    "org.glassfish.jersey.core:jersey-client:2.24.1",
+    "org.glassfish.jersey.core:jersey-common:2.24.1",
+    "org.glassfish.jersey.ext:jersey-entity-filtering:2.24.1",
+    "org.glassfish.jersey.media:jersey-media-jaxb:2.24.1",
+    "org.glassfish.jersey.media:jersey-media-moxy:2.24.1",
+    "org.glassfish:javax.json:1.0.4",
+    "org.javassist:javassist:3.20.0-GA",
+    "org.slf4j:slf4j-api:1.8.0-beta2",
+];
+/// Maven's goal that downloads libraries into a directory.
+const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy";
+
+/// Downloads the Java libraries into `lib` below this directory.
+pub(super) fn install(java: &Path) -> Result<()> {
+    install_once(java, JAVA, || {
+        fs::write(java.join("pom.xml"), maven_project())?;
+        let mut maven = Command::new("mvn");
+        command::output(maven.args(["--batch-mode", "--quiet", MAVEN_COPY]).current_dir(java))?;
+        Ok(())
+    })
+}
+
+/// A project with the list for [`MAVEN_COPY`]. On the command line, each library would need its own run of Maven.
+fn maven_project() -> String {
+    let items = JAVA.iter().map(|library| {
+        let parts = ["groupId", "artifactId", "version"].into_iter().zip(library.split(':'));
+        let parts: Vec<String> = parts.map(|(name, value)| format!("<{name}>{value}</{name}>")).collect();
+        format!("<artifactItem>{}</artifactItem>", parts.concat())
+    });
+    format!(
+        "<project><modelVersion>4.0.0</modelVersion>\
+         <groupId>hearth</groupId><artifactId>tools</artifactId><version>1</version>\
+         <build><plugins><plugin><artifactId>maven-dependency-plugin</artifactId><configuration>\
+         <outputDirectory>lib</outputDirectory><artifactItems>{}</artifactItems>\
+         </configuration></plugin></plugins></build></project>",
+        items.collect::<Vec<_>>().concat()
+    )
+}

@@ -1,0 +1,188 @@
+//! Database servers, the browser and utilities: the host's if it has them, otherwise unpacked Debian packages.
+//!
+//! Programs whose versions must match, such as Chromium and its driver, come from the same source.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::path::{Wrapper, entries, find, find_all};
+use super::unpack::Unpacked;
+use crate::command;
+
+const POSTGRES: &[&str] = &["postgres", "initdb", "pg_isready", "psql", "pg_dump", "pg_basebackup"];
+/// Where Debian, the PGDG RPMs and Homebrew keep one directory per major version, and the prefix of its name.
+const POSTGRES_LOCATIONS: &[(&str, &str)] = &[
+    ("/usr/lib/postgresql", ""),
+    ("/usr", "pgsql-"),
+    ("/opt/homebrew/opt", "postgresql@"),
+    ("/usr/local/opt", "postgresql@"),
+];
+const MARIADB_SERVER: &[&str] = &["mariadbd", "mariadb-install-db"];
+const MARIADB_CLIENTS: &[&str] = &["mariadb", "mariadb-admin", "mariadb-dump"];
+const BROWSERS: &[&str] = &[
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "google-chrome-stable",
+    "/Applications/Chromium.app/Contents/MacOS/Chromium",
+    "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
+];
+/// Ubuntu has no `chromium-common`, so apt fails there instead of downloading the snap stub.
+const CHROMIUM_PACKAGES: &[&str] = &[
+    "chromium",
+    "chromium-common",
+    "chromium-driver",
+    "fontconfig-config",
+    "fonts-dejavu-core",
+    "fonts-liberation",
+];
+
+pub(super) fn postgres(target: &Path) -> Result<()> {
+    if let Some(directory) = host_postgres(target) {
+        return POSTGRES
+            .iter()
+            .try_for_each(|name| Wrapper::new(directory.join(name)).expose(target, name));
+    }
+
+    let unpacked = Unpacked::install(target, "postgresql", &["postgresql"])?;
+    ensure!(
+        Path::new("/usr/share/zoneinfo/UTC").exists(),
+        "PostgreSQL needs the host's time zone database: install tzdata"
+    );
+    let directory = newest_version(entries(&unpacked.root.join("usr/lib/postgresql")), "")
+        .context("the packages contain no PostgreSQL server")?;
+    // LLVM is not unpacked. PostgreSQL disables JIT if this module is absent, but fails queries if it cannot load it.
+    let jit = directory.join("lib/llvmjit.so");
+    if jit.exists() {
+        fs::remove_file(jit)?;
+    }
+
+    for name in POSTGRES {
+        let mut program = directory.join("bin").join(name);
+        if !program.exists() {
+            // The host already has the client package of this version.
+            program = Path::new("/").join(program.strip_prefix(&unpacked.root)?);
+        }
+        unpacked.wrapper(program)?.expose(target, name)?;
+    }
+    Ok(())
+}
+
+/// The first directory on the host that has all PostgreSQL programs.
+fn host_postgres(target: &Path) -> Option<PathBuf> {
+    let on_path =
+        find_all(target, "postgres").filter_map(|server| Some(server.canonicalize().ok()?.parent()?.to_owned()));
+    let configured =
+        command::output(Command::new("pg_config").arg("--bindir")).map(|directory| PathBuf::from(directory.trim()));
+    let packaged = POSTGRES_LOCATIONS.iter().filter_map(|(parent, prefix)| {
+        let mut versions = entries(Path::new(parent));
+        versions.retain(|version| version.join("bin/postgres").is_file());
+        Some(newest_version(versions, prefix)?.join("bin"))
+    });
+    on_path
+        .chain(configured)
+        .chain(packaged)
+        .find(|directory| POSTGRES.iter().all(|name| directory.join(name).is_file()))
+}
+
+/// The directory whose name is the prefix followed by the highest number.
+fn newest_version(directories: Vec<PathBuf>, prefix: &str) -> Option<PathBuf> {
+    let versions = directories.into_iter().filter_map(|directory| {
+        let version: u32 = directory.file_name()?.to_str()?.strip_prefix(prefix)?.parse().ok()?;
+        Some((version, directory))
+    });
+    versions.max().map(|(_, directory)| directory)
+}
+
+pub(super) fn mariadb(target: &Path) -> Result<()> {
+    if expose_from_host(target, &[MARIADB_SERVER, MARIADB_CLIENTS].concat())? {
+        return Ok(());
+    }
+
+    let packages = ["mariadb-server-core", "mariadb-client-core", "mariadb-client"];
+    let unpacked = Unpacked::install(target, "mariadb", &packages)?;
+    // The server derives its plugin, message and character set directories from this one.
+    let basedir = format!("--basedir={}", unpacked.root.join("usr").display());
+    unpacked
+        .wrapper("usr/sbin/mariadbd")?
+        .prepend(&basedir)
+        .expose(target, "mariadbd")?;
+    unpacked
+        .wrapper("usr/bin/mariadb-install-db")?
+        .prepend(&basedir)
+        .expose(target, "mariadb-install-db")?;
+    for name in MARIADB_CLIENTS {
+        unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)?;
+    }
+    Ok(())
+}
+
+pub(super) fn chromium(target: &Path) -> Result<()> {
+    // Chromium keeps crash reports in ~/.config, whatever its profile directory is.
+    let config = target.join("tools/chromium-config");
+    let find_unconfined = |name| find_all(target, name).find(|program| !is_snap(program));
+    if let Some(browser) = BROWSERS.iter().copied().find_map(find_unconfined)
+        && let Some(driver) = find_unconfined("chromedriver")
+    {
+        Wrapper::new(browser)
+            .env("CHROME_CONFIG_HOME", &config)
+            .expose(target, "chromium")?;
+        return Wrapper::new(driver).expose(target, "chromedriver");
+    }
+
+    let unpacked = Unpacked::install(target, "chromium", CHROMIUM_PACKAGES)?;
+    fs::write(unpacked.root.join("fonts.conf"), include_str!("fonts.conf"))?;
+    // Debian's launcher script in usr/bin has absolute paths.
+    unpacked
+        .wrapper("usr/lib/chromium/chromium")?
+        .env("FONTCONFIG_PATH", &unpacked.root)
+        .env("CHROME_CONFIG_HOME", &config)
+        .expose(target, "chromium")?;
+    unpacked.wrapper("usr/bin/chromedriver")?.expose(target, "chromedriver")
+}
+
+/// Whether this is a snap or Ubuntu's stub script for one. A snap cannot read the tests' temporary directories.
+fn is_snap(program: &Path) -> bool {
+    let is_small = program.metadata().is_ok_and(|file| file.len() < 64 * 1024);
+    let is_stub = is_small && fs::read_to_string(program).is_ok_and(|script| script.contains("/snap/bin/"));
+    is_stub || program.canonicalize().is_ok_and(|file| file.ends_with("snap"))
+}
+
+/// Provides a program that needs only shared libraries.
+pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
+    if expose_from_host(target, &[name])? {
+        return Ok(());
+    }
+    let unpacked = Unpacked::install(target, name, &[package])?;
+    unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)
+}
+
+/// Selects the host's programs; false unless it has all of them.
+fn expose_from_host(target: &Path, names: &[&str]) -> Result<bool> {
+    let programs: Vec<PathBuf> = names.iter().filter_map(|name| find(target, name)).collect();
+    if programs.len() < names.len() {
+        return Ok(false);
+    }
+    for (name, program) in names.iter().zip(programs) {
+        Wrapper::new(program).expose(target, name)?;
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn postgres_versions_are_compared_numerically() {
+        let directories = ["/usr/pgsql-9", "/usr/pgsql-17", "/usr/share"].map(PathBuf::from);
+        assert_eq!(
+            newest_version(directories.to_vec(), "pgsql-"),
+            Some("/usr/pgsql-17".into())
+        );
+        assert_eq!(newest_version(directories.to_vec(), ""), None);
+    }
+}
