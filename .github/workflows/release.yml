@@ -13,6 +13,9 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  full:
+    uses: ./.github/workflows/full.yml
+
   package:
     strategy:
       matrix:
@@ -48,7 +51,7 @@ jobs:
 
   release:
     if: github.event_name == 'push'
-    needs: [test, package]
+    needs: [test, full, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
