@@ -1,5 +1,6 @@
 //! External software that the default test tier uses, and how a test is skipped without it.
 
+use std::fmt;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -75,7 +76,7 @@ impl Prerequisite {
     pub fn require(self) -> Result<()> {
         ensure!(
             std::env::var_os(HERMETIC_VARIABLE).is_none(),
-            "plain `cargo test` must pass without {self:?}: give this test an `ignore` attribute, so that only \
+            "plain `cargo test` must pass without {self}: give this test an `ignore` attribute, so that only \
              `cargo xtask test` runs it"
         );
         let Some(directory) = std::env::var_os(SKIPS_VARIABLE) else {
@@ -103,5 +104,20 @@ impl Prerequisite {
     pub fn program(self, name: &str) -> Result<PathBuf> {
         self.require()?;
         programs::find(name)
+    }
+}
+
+impl fmt::Display for Prerequisite {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            Self::Postgres => "PostgreSQL",
+            Self::MariaDb => "MariaDB",
+            Self::Browser => "Chromium",
+            Self::Utilities => "curl and OpenSSL",
+            Self::Python => "Python client libraries",
+            Self::JavaScript => "JavaScript client libraries",
+            Self::WebClient => "Converse.js web client",
+            Self::Manual => "HTML manual",
+        })
     }
 }

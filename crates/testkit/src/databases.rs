@@ -4,7 +4,7 @@
 //! PostgreSQL and MariaDB run as an unprivileged user in a temporary directory and
 //! listen only on a socket in it. They end with the process that started them, even if it is killed.
 //!
-//! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select other binaries, as `cargo xtask test-databases` does.
+//! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select other binaries, as `cargo xtask test --full` does.
 //!
 //! A test process starts its own server when it needs one. A test runner with one process per test starts a single
 //! [`Server`] for all of them and passes its address on: [`Kind::variable`] = [`Server::url`].

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use testenv::Prerequisite;
 
 use crate::command::{self, cargo};
-use crate::install::{self, Prerequisite};
+use crate::install;
 use crate::metadata::Metadata;
 use crate::run;
 
@@ -48,9 +49,8 @@ impl Options {
 pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
     let postgres = Prerequisite::Postgres;
-    postgres
-        .provide(&target)
-        .with_context(|| format!("the cluster needs {postgres} ({})", postgres.hint()))?;
+    install::provide(postgres, &target)
+        .with_context(|| format!("the cluster needs {postgres} ({})", install::hint(postgres)))?;
     run::install_pages(&target);
     let mut build = if options.is_release {
         cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])

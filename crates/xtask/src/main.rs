@@ -1,5 +1,5 @@
 //! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `pictures`, `test`, `soak`, `cluster`,
-//! `test-databases`, `web-client` and `package`.
+//! `web-client` and `package`.
 
 mod cluster;
 mod command;
@@ -21,19 +21,17 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 const HELP: &str = "\
-cargo xtask run [ARGUMENT]…  install what is missing, build the server and start it; the arguments are those of hearth
+cargo xtask run [ARGUMENT]…  download the web client into target/, build the server and run it with these arguments
 cargo xtask verify           check formatting, lints, documentation, dependencies between crates, function names, the
                              list of XEPs and, if cargo-deny is installed, external dependencies; changes nothing
 cargo xtask fix              apply automatic fixes of lints, and format the code
 cargo xtask xeps             update the list of XEPs in the manual and in the DOAP file
 cargo xtask manual           build the manual, which the console then shows at /manual/
 cargo xtask pictures         make the pictures of the README and the manual anew; takes ten minutes
-cargo xtask test [FILTER]…   run all tests, or those whose name, file or crate contains a FILTER; first installs what
-                             they need: database servers and a terminal client from Debian (apt, as root or with
-                             sudo), everything else in target/tools
-cargo xtask test-databases [FILTER]…
-                             run the storage contract, the stories and the paused-node fault on MySQL 8.4 and
-                             PostgreSQL 18, which micromamba installs from conda-forge into target/tools
+cargo xtask test [FILTER]…   run the default tier, or its tests whose name, executable or crate contains a FILTER; needs
+                             no root, and unpacks missing databases, clients and the browser into target/tools
+    --full                   also run the slow tests and those that need root or system packages
+    --yes                    install system packages without asking (also for soak and pictures)
 cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours;
                              without a FILTER, then fuzz
     --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
@@ -65,7 +63,6 @@ const TASKS: &[&str] = &[
     "manual",
     "pictures",
     "test",
-    "test-databases",
     "soak",
     "cluster",
     "web-client",
@@ -75,6 +72,10 @@ const TASKS: &[&str] = &[
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let run_tests = |rest: &[&str], task: &dyn Fn(&test::Options) -> Result<bool>| match test::Options::parse(rest) {
+        Some(options) => status(task(&options)),
+        None => unknown(&words),
+    };
     match words.as_slice() {
         [] | ["help" | "--help" | "-h"] => {
             print!("{HELP}");
@@ -89,13 +90,11 @@ fn main() -> ExitCode {
         ["fix"] => status(verify::fix()),
         ["xeps"] => status(xeps::write()),
         ["manual"] => status(manual::manual()),
-        ["pictures"] => status(test::pictures()),
-        ["test", filters @ ..] => status(test::test(filters)),
-        ["test-databases", filters @ ..] => status(test::test_databases(filters)),
-        ["soak"] => status(test::soak(None, &[]).and_then(|has_passed| Ok(test::fuzz(&[])? && has_passed))),
-        ["soak", "fuzz", targets @ ..] => status(test::fuzz(targets)),
-        ["soak", "--from", commit, filters @ ..] => status(test::soak(Some(commit), filters)),
-        ["soak", filters @ ..] if !filters.contains(&"--from") => status(test::soak(None, filters)),
+        ["pictures", rest @ ..] => run_tests(rest, &test::pictures),
+        ["test", rest @ ..] => run_tests(rest, &test::test),
+        ["soak", "fuzz", rest @ ..] => run_tests(rest, &test::fuzz),
+        ["soak", "--from", commit, rest @ ..] => run_tests(rest, &|options| test::soak(Some(commit), options)),
+        ["soak", rest @ ..] => run_tests(rest, &|options| test::soak(None, options)),
         ["cluster", options @ ..] => match cluster::Options::parse(options) {
             Some(options) => status(cluster::cluster(&options)),
             None => unknown(&words),

@@ -25,7 +25,7 @@ pub(crate) use self::cargo_tools::{cargo_deny, nextest};
 pub(crate) use self::conda::conda;
 pub(crate) use self::javascript::Node;
 pub(crate) use self::path::search_path;
-pub(crate) use self::prerequisite::Prerequisite;
+pub(crate) use self::prerequisite::{hint, provide};
 
 /// File in each directory that lists what was installed there.
 const INSTALLED_LIST: &str = "installed.txt";

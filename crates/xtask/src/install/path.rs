@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 const WRAPPERS: &str = "tools/bin";
 
-/// `PATH` for tests and the local cluster: the wrappers, the user's `PATH`, and its `sbin` siblings.
+/// `PATH` for tests and the local cluster: the wrappers, then the host's programs.
 pub(crate) fn search_path(target: &Path) -> Result<OsString> {
     let directories = std::iter::once(target.join(WRAPPERS)).chain(host_directories(target));
     Ok(std::env::join_paths(directories)?)
@@ -29,20 +29,8 @@ pub(super) fn find_all(target: &Path, name: &str) -> impl Iterator<Item = PathBu
 }
 
 fn host_directories(target: &Path) -> Vec<PathBuf> {
-    let mut directories = with_sbin(&std::env::var_os("PATH").unwrap_or_default());
+    let mut directories = testenv::programs::host_directories();
     directories.retain(|directory| *directory != target.join(WRAPPERS));
-    directories
-}
-
-/// Servers live in `sbin`, which Debian leaves out of an unprivileged user's `PATH`.
-fn with_sbin(path: &OsStr) -> Vec<PathBuf> {
-    let mut directories: Vec<PathBuf> = std::env::split_paths(path).collect();
-    for directory in std::env::split_paths(path) {
-        let sibling = directory.with_file_name("sbin");
-        if directory.ends_with("bin") && !directories.contains(&sibling) {
-            directories.push(sibling);
-        }
-    }
     directories
 }
 
@@ -121,12 +109,6 @@ mod tests {
 
     use super::*;
     use crate::command;
-
-    #[test]
-    fn sbin_siblings_follow_the_path_without_duplicates() {
-        let expected = ["/usr/bin", "/opt/shims", "/sbin", "/bin", "/usr/sbin"].map(PathBuf::from);
-        assert_eq!(with_sbin("/usr/bin:/opt/shims:/sbin:/bin".as_ref()), expected);
-    }
 
     #[test]
     fn wrapper_quotes_arguments_and_keeps_no_defaults_first() -> Result<()> {

@@ -13,9 +13,8 @@ use super::unpack::Unpacked;
 use crate::command;
 
 const POSTGRES: &[&str] = &["postgres", "initdb", "pg_isready", "psql", "pg_dump", "pg_basebackup"];
-/// Where Debian, the PGDG RPMs and Homebrew keep one directory per major version, and the prefix of its name.
+/// Where the PGDG RPMs and Homebrew keep one directory per major version, and the prefix of its name.
 const POSTGRES_LOCATIONS: &[(&str, &str)] = &[
-    ("/usr/lib/postgresql", ""),
     ("/usr", "pgsql-"),
     ("/opt/homebrew/opt", "postgresql@"),
     ("/usr/local/opt", "postgresql@"),

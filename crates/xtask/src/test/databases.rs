@@ -16,7 +16,7 @@ pub(super) struct Databases {
 }
 
 /// Starts the servers. If one does not start, the tests that need it fail and say why.
-pub(super) fn start(built: &Path, environment: &super::Environment) -> Databases {
+pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databases {
     let process = Command::new(built.join(PROGRAM))
         .envs(environment.iter().cloned())
         .stdin(Stdio::piped())

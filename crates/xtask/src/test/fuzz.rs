@@ -26,11 +26,11 @@ const OPTIONS: [&str; 5] = [
 const MEMORY: &str = "/dev/shm";
 
 /// Fuzzes these targets, or all; true if none fails.
-pub(crate) fn fuzz(names: &[&str]) -> Result<bool> {
+pub(crate) fn fuzz(options: &super::Options) -> Result<bool> {
     let source = command::root().join("crates/fuzz");
-    let targets = choose(&source, names)?;
+    let targets = choose(&source, &options.filters)?;
     // The source code of libFuzzer is C++.
-    install::apt(&[("c++", "g++")], install::Consent::Ask)?;
+    install::apt(&[("c++", "g++")], options.consent)?;
     let mut build = cargo(["build", "--profile", "fuzz", "-p", "fuzz", "--features", "libfuzzer"]);
     if !command::succeeds(build.env("RUSTC_WORKSPACE_WRAPPER", source.join("instrument.sh")))? {
         return Ok(false);

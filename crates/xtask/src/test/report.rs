@@ -1,4 +1,4 @@
-//! Results of the tests, from nextest's JUnit reports: counts, the slowest tests, and one report for all runs.
+//! Test results from nextest's JUnit reports, merged into one report for all phases.
 
 use std::{fmt, fs, path::Path};
 
@@ -6,97 +6,64 @@ use anyhow::{Context, Result};
 
 /// Slow tests listed at the end.
 const SLOWEST: usize = 10;
+/// Lines of each failure message that are repeated at the end.
+const FAILURE_LINES: usize = 8;
 
-/// Results of one or more test runs.
+/// Results of one or more phases.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Report {
-    /// The `<testsuite>` elements of all runs.
-    suites: String,
     tests: Vec<Test>,
     pub(super) passed: u64,
     pub(super) failed: u64,
     pub(super) skipped: u64,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, PartialEq)]
 struct Test {
+    phase: String,
+    /// `BINARY_ID TEST_NAME`.
     name: String,
     seconds: f64,
+    /// Attributes and children of the `<testcase>` element.
+    attributes: String,
+    children: String,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            passed,
-            failed,
-            skipped,
-            ..
-        } = self;
-        let run = passed + failed;
-        write!(f, "{run} run, {passed} passed, {failed} failed, {skipped} skipped")
+        write!(
+            f,
+            "{} passed, {} failed, {} skipped",
+            self.passed, self.failed, self.skipped
+        )
     }
 }
 
 impl Report {
-    /// Reads nextest's report of a run. `label` names the run, for example the database; it may be empty.
-    pub(super) fn parse(xml: &str, label: &str) -> Option<Self> {
-        let (head, rest) = xml.split_once("<testsuites ")?.1.split_once('>')?;
-        let number = |name| attribute(head, name)?.parse::<u64>().ok();
-        let failed = number("failures")? + number("errors")?;
-        let skipped = number("skipped").unwrap_or(0);
-        let suites = rest.rsplit_once("</testsuites>")?.0;
-        let suffix = if label.is_empty() {
-            String::new()
-        } else {
-            format!(" on {label}")
-        };
-        let cases = suites.split("<testcase ").skip(1).filter_map(|case| {
-            let head = case.split('>').next()?;
-            Some(Test {
-                name: format!("{} {}{suffix}", attribute(head, "classname")?, attribute(head, "name")?),
-                seconds: attribute(head, "time")?.parse().ok()?,
-            })
-        });
-        Some(Self {
-            tests: cases.collect(),
-            suites: suites.replace(
-                "<testsuite name=\"",
-                &format!("<testsuite name=\"{label}{}", separator(label)),
-            ),
-            passed: number("tests")?.checked_sub(failed + skipped)?,
-            failed,
-            skipped,
-        })
-    }
-
-    /// Adds the results of another run.
-    pub(super) fn add(&mut self, other: Self) {
-        self.suites += &other.suites;
-        self.tests.extend(other.tests);
-        self.passed += other.passed;
-        self.failed += other.failed;
-        self.skipped += other.skipped;
-    }
-
-    /// The slowest tests, one in a line.
-    pub(super) fn slowest(&self) -> String {
-        let mut tests: Vec<&Test> = self.tests.iter().collect();
-        tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
-        let lines = tests.iter().take(SLOWEST);
-        lines
-            .map(|test| format!("{:8.1} s  {}\n", test.seconds, test.name))
-            .collect()
-    }
-
-    /// Writes all results as one JUnit report.
-    pub(super) fn write(&self, path: &Path) -> Result<()> {
-        let tests = self.passed + self.failed + self.skipped;
-        let report = format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
-             <testsuites name=\"hearth\" tests=\"{tests}\" skipped=\"{}\" errors=\"0\" failures=\"{}\">{}</testsuites>\n",
-            self.skipped, self.failed, self.suites
-        );
-        fs::write(path, report).with_context(|| format!("cannot write {}", path.display()))
+    /// Reads nextest's report of a phase. Returns `None` if it is incomplete.
+    pub(super) fn parse(xml: &str, phase: &str) -> Option<Self> {
+        let (suites, _) = xml.rsplit_once("</testsuites>")?;
+        let mut report = Self::default();
+        for case in suites.split("<testcase").skip(1) {
+            let (tag, rest) = case.split_once('>')?;
+            let test = Test {
+                phase: phase.to_owned(),
+                name: format!("{} {}", attribute(tag, "classname")?, attribute(tag, "name")?),
+                seconds: attribute(tag, "time")?.parse().ok()?,
+                attributes: tag.trim_end_matches('/').to_owned(),
+                children: rest.split_once("</testcase>").unwrap_or_default().0.to_owned(),
+            };
+            // To nextest, a test of another phase or tier is skipped.
+            if test.children.contains("<skipped") {
+                continue;
+            }
+            match test.failure() {
+                Some(_) => report.failed += 1,
+                None => report.passed += 1,
+            }
+            report.tests.push(test);
+        }
+        Some(report)
     }
 
     /// Adds up the summary lines of Cargo's own test runner, one for each test binary.
@@ -105,8 +72,8 @@ impl Report {
         for line in printed.lines().filter_map(|line| line.strip_prefix("test result: ")) {
             for part in line.split("; ") {
                 let mut words = part.rsplit(' ');
-                let (word, number) = (words.next(), words.next().and_then(|number| number.parse::<u64>().ok()));
-                match (word, number) {
+                let outcome = words.next();
+                match (outcome, words.next().and_then(|number| number.parse::<u64>().ok())) {
                     (Some("passed"), Some(number)) => report.passed += number,
                     (Some("failed"), Some(number)) => report.failed += number,
                     (Some("ignored"), Some(number)) => report.skipped += number,
@@ -116,21 +83,98 @@ impl Report {
         }
         report
     }
+
+    /// Corrects the result of a test that exited early for lack of a prerequisite, which nextest counts as passed.
+    pub(super) fn mark_skipped(&mut self, name: &str) {
+        const SKIPPED: &str = "<skipped/>";
+        for test in &mut self.tests {
+            if test.name == name && test.failure().is_none() && test.children != SKIPPED {
+                SKIPPED.clone_into(&mut test.children);
+                self.passed -= 1;
+                self.skipped += 1;
+            }
+        }
+    }
+
+    /// Adds the results of another phase.
+    pub(super) fn add(&mut self, other: Self) {
+        self.tests.extend(other.tests);
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skipped += other.skipped;
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.tests.iter().any(|test| test.name == name)
+    }
+
+    /// The slowest tests, one per line.
+    pub(super) fn slowest(&self) -> String {
+        let mut tests: Vec<&Test> = self.tests.iter().collect();
+        tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+        let lines = tests.iter().take(SLOWEST);
+        lines
+            .map(|test| format!("{:8.1} s  {}\n", test.seconds, test.name))
+            .collect()
+    }
+
+    /// The failed tests, each with the beginning of its message.
+    pub(super) fn failures(&self) -> String {
+        let mut text = String::new();
+        for test in &self.tests {
+            let Some(message) = test.failure() else { continue };
+            text += &format!("failed: {} ({})\n", test.name, test.phase);
+            for line in message.trim().lines().take(FAILURE_LINES) {
+                text += &format!("    {:.400}\n", unescape(line));
+            }
+        }
+        text
+    }
+
+    /// Writes a JUnit report with one suite per phase.
+    pub(super) fn write(&self, path: &Path) -> Result<()> {
+        fs::write(path, self.to_xml()).with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    fn to_xml(&self) -> String {
+        let mut xml = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"hearth\">\n".to_owned();
+        for suite in self.tests.chunk_by(|one, other| one.phase == other.phase) {
+            xml += &format!("<testsuite name=\"{}\" tests=\"{}\">\n", suite[0].phase, suite.len());
+            for test in suite {
+                xml += &format!("<testcase{}>{}</testcase>\n", test.attributes, test.children);
+            }
+            xml += "</testsuite>\n";
+        }
+        xml + "</testsuites>\n"
+    }
 }
 
-fn separator(label: &str) -> &'static str {
-    if label.is_empty() { "" } else { ": " }
+impl Test {
+    /// The escaped, possibly empty message of a test that did not pass.
+    fn failure(&self) -> Option<&str> {
+        let (_, element) = ["<failure", "<error"]
+            .into_iter()
+            .find_map(|tag| self.children.split_once(tag))?;
+        element.split_once('>')?.1.split('<').next()
+    }
 }
 
 /// Value of an attribute in the text of a start tag.
 fn attribute<'a>(tag: &'a str, name: &str) -> Option<&'a str> {
-    let start = format!("{name}=\"");
-    let position = if tag.starts_with(&start) {
-        0
-    } else {
-        tag.find(&format!(" {start}"))? + 1
-    };
-    tag[position + start.len()..].split('"').next()
+    tag.split_once(&format!(" {name}=\""))?.1.split('"').next()
+}
+
+fn unescape(text: &str) -> String {
+    let entities = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&apos;", "'"),
+        ("&amp;", "&"),
+    ];
+    entities.into_iter().fold(text.to_owned(), |text, (entity, character)| {
+        text.replace(entity, character)
+    })
 }
 
 #[cfg(test)]
@@ -138,29 +182,50 @@ mod tests {
     use super::Report;
 
     const REPORT: &str = r#"<?xml version="1.0" encoding="UTF-8"?>
-<testsuites name="nextest-run" tests="4" skipped="1" failures="1" errors="1" uuid="x" time="2.5">
-    <testsuite name="router" tests="2" disabled="0" errors="0" failures="0">
-        <testcase name="a" classname="router" time="0.010"></testcase>
-        <testcase name="b" classname="router" timestamp="t" time="2.500"><failure type="x"/></testcase>
+<testsuites name="nextest-run" tests="3" failures="1" errors="1" uuid="x" time="2.5">
+    <testsuite name="router" tests="3" disabled="0" errors="1" failures="1">
+        <testcase name="a" classname="router" time="0.010"/>
+        <testcase name="b" classname="router" time="2.500"><failure type="x">no &lt;iq/&gt;</failure></testcase>
+        <testcase name="c" classname="router" time="1.000"><error type="leak"/></testcase>
     </testsuite>
 </testsuites>"#;
 
-    #[test]
-    fn a_junit_report_has_counts_and_times() {
-        let report = Report::parse(REPORT, "").expect("the report is complete");
-        assert_eq!(report.to_string(), "3 run, 1 passed, 2 failed, 1 skipped");
-        assert_eq!(report.slowest(), "     2.5 s  router b\n     0.0 s  router a\n");
-        assert_eq!(Report::parse("<html>", ""), None);
-        assert_eq!(Report::parse(&REPORT[..200], ""), None);
+    fn report(phase: &str) -> Report {
+        Report::parse(REPORT, phase).expect("the report is complete")
     }
 
     #[test]
-    fn several_runs_become_one_report() {
-        let mut report = Report::parse(REPORT, "").expect("the report is complete");
-        report.add(Report::parse(REPORT, "mysql").expect("the report is complete"));
-        assert_eq!(report.to_string(), "6 run, 2 passed, 4 failed, 2 skipped");
-        assert!(report.slowest().contains("router b on mysql"));
-        assert!(report.suites.contains(r#"<testsuite name="mysql: router""#));
+    fn junit_report_has_counts_times_and_messages() {
+        let report = report("unit");
+        assert_eq!(report.to_string(), "1 passed, 2 failed, 0 skipped");
+        assert!(
+            report
+                .slowest()
+                .starts_with("     2.5 s  router b\n     1.0 s  router c\n")
+        );
+        assert_eq!(
+            report.failures(),
+            "failed: router b (unit)\n    no <iq/>\nfailed: router c (unit)\n"
+        );
+        assert_eq!(Report::parse(&REPORT[..300], "unit"), None);
+    }
+
+    #[test]
+    fn phases_become_suites_of_one_report() {
+        let mut merged = report("unit");
+        merged.add(report("mysql"));
+        assert!(merged.to_xml().contains(r#"<testsuite name="mysql" tests="3">"#));
+        let reread = Report::parse(&merged.to_xml(), "").expect("the report is complete");
+        assert_eq!(reread.to_string(), "2 passed, 4 failed, 0 skipped");
+    }
+
+    #[test]
+    fn skip_replaces_a_pass_but_never_a_failure() {
+        let mut report = report("unit");
+        for name in ["router a", "router a", "router b"] {
+            report.mark_skipped(name);
+        }
+        assert_eq!(report.to_string(), "0 passed, 2 failed, 1 skipped");
     }
 
     #[test]
@@ -170,9 +235,6 @@ running 3 tests
 test result: ok. 2 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s
 test result: FAILED. 4 passed; 5 failed; 0 ignored; 0 measured; 6 filtered out; finished in 1.20s
 ";
-        assert_eq!(
-            Report::from_lines(printed).to_string(),
-            "11 run, 6 passed, 5 failed, 1 skipped"
-        );
+        assert_eq!(Report::from_lines(printed).to_string(), "6 passed, 5 failed, 1 skipped");
     }
 }

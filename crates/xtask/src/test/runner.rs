@@ -1,0 +1,247 @@
+//! Prepares a test run and invokes nextest.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+use testenv::Prerequisite;
+
+use super::report::Report;
+use super::skips::Skips;
+use super::{Phase, Summary, Tier, databases, disk};
+use crate::command::{self, cargo};
+use crate::install::{self, Consent};
+use crate::metadata::{Crate, Metadata};
+
+/// Many tests wait for other processes, so one per core would leave the CPU idle.
+const TESTS_PER_CORE: usize = 2;
+/// Keeps the connections of all tests within the limits of the shared database servers.
+const MAX_PARALLEL_TESTS: usize = 24;
+
+const BINARIES: &str = "binaries.json";
+const METADATA: &str = "metadata.json";
+
+/// Built tests with their prerequisites.
+pub(super) struct Runner {
+    tier: Tier,
+    target: PathBuf,
+    nextest: PathBuf,
+    /// The user's filters, as a filterset.
+    selection: String,
+    skips: Skips,
+    /// Also the tests' `TMPDIR`, so that nothing remains of a test that is skipped or killed.
+    scratch: TempDir,
+    environment: Vec<(String, OsString)>,
+}
+
+impl Runner {
+    /// Provides the prerequisites of the tier and builds its tests.
+    pub(super) fn prepare(tier: Tier, consent: Consent, filters: &[&str]) -> Result<Self> {
+        let metadata = Metadata::read(&[])?;
+        let target = metadata.target_directory;
+        if tier != Tier::Default {
+            // Many tests of the full tier are merely slow, so a selection may well pass without root.
+            ensure!(
+                !filters.is_empty() || command::output(Command::new("id").arg("-u"))?.trim() == "0",
+                "this tier creates network namespaces: run it as root, preferably in a virtual machine"
+            );
+            install::full_tier(&target, consent)?;
+        }
+
+        // A short path, because tests create Unix sockets in it.
+        let scratch = tempfile::Builder::new().prefix("hearth-").tempdir_in("/tmp")?;
+        let mut skips = Skips::new(scratch.path().join("skips"))?;
+        for prerequisite in Prerequisite::ALL {
+            if let Err(error) = install::provide(prerequisite, &target) {
+                println!("warning: {prerequisite} is unavailable: {error:#}");
+                skips.mark_unavailable(prerequisite)?;
+            }
+        }
+
+        let mut runner = Self {
+            tier,
+            nextest: install::nextest(&target)?,
+            selection: expression(filters, &metadata.crates),
+            skips,
+            scratch,
+            environment: Vec::new(),
+            target,
+        };
+        runner.build()?;
+        runner.record_executables()?;
+        runner.set("PATH", install::search_path(&runner.target)?);
+        runner.set("HEARTH_TEST_TOOLS", runner.target.join("tools"));
+        Ok(runner)
+    }
+
+    fn build(&mut self) -> Result<()> {
+        // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
+        if !std::io::stdout().is_terminal() && !disk::has_incremental_data(&self.target) {
+            println!("building without incremental data and debug information");
+            for (name, value) in command::SINGLE_BUILD {
+                self.set(name, value);
+            }
+        } else if !disk::has_incremental_data(&self.target) && disk::is_nearly_full(&self.target) {
+            println!("the disk is nearly full: building without incremental data");
+            self.set("CARGO_INCREMENTAL", "0");
+        }
+        ensure!(
+            command::succeeds(self.cargo_test().arg("--no-run"))?,
+            "the build failed; no tests were run"
+        );
+
+        let mut server = "debug/hearth";
+        if self.tier == Tier::Soak {
+            ensure!(
+                command::succeeds(&mut cargo(["build", "--release", "-p", "hearth"]))?,
+                "the release build failed"
+            );
+            server = "release/hearth";
+        }
+        self.set("HEARTH_BIN", self.target.join(server));
+        Ok(())
+    }
+
+    /// Lets the phases run without invoking Cargo, which would rebuild whatever has been edited meanwhile.
+    fn record_executables(&self) -> Result<()> {
+        let mut list = Command::new(&self.nextest);
+        list.args(["nextest", "list", "--list-type=binaries-only", "--message-format=json"])
+            .args(self.targets());
+        list.current_dir(command::root()).envs(self.environment.iter().cloned());
+        fs::write(self.scratch.path().join(BINARIES), command::output(&mut list)?)?;
+
+        let metadata = command::output(&mut cargo(["metadata", "--format-version=1"]))?;
+        Ok(fs::write(self.scratch.path().join(METADATA), metadata)?)
+    }
+
+    fn cargo_test(&self) -> Command {
+        let mut test = cargo(["test"]);
+        test.args(self.targets()).envs(self.environment.iter().cloned());
+        test
+    }
+
+    /// Cargo arguments that select the tier's executables.
+    fn targets(&self) -> [&'static str; 3] {
+        let features = match self.tier {
+            Tier::Default => "tests/e2e",
+            Tier::Full | Tier::Soak => "tests/e2e,bench/e2e",
+        };
+        ["--workspace", "--features", features]
+    }
+
+    pub(super) fn target(&self) -> &Path {
+        &self.target
+    }
+
+    /// Sets an environment variable for the database servers and tests of later runs.
+    pub(super) fn set(&mut self, name: &str, value: impl Into<OsString>) {
+        self.environment.push((name.to_owned(), value.into()));
+    }
+
+    /// Starts the shared database servers and runs the phases, continuing after failures.
+    pub(super) fn run(&self, phases: &[Phase], summary: &mut Summary) -> Result<()> {
+        let databases = databases::start(&self.target.join("debug"), &self.environment);
+        for phase in phases {
+            println!("\n== {}", phase.name);
+            let started = Instant::now();
+            let junit = command::root().join(format!("target/nextest/{}/junit.xml", self.profile(phase)));
+            if junit.exists() {
+                fs::remove_file(&junit).with_context(|| format!("cannot remove {}", junit.display()))?;
+            }
+
+            let succeeded = command::succeeds(self.nextest(phase).envs(databases.urls()))?;
+
+            // Without a report, no test was started.
+            let xml = fs::read_to_string(&junit).unwrap_or_default();
+            let mut report = Report::parse(&xml, phase.name).unwrap_or_default();
+            for (prerequisite, test) in self.skips.take()? {
+                report.mark_skipped(&test);
+                summary.skip_test(prerequisite, test);
+            }
+            summary.add(phase.name, succeeded, report, started.elapsed());
+        }
+        Ok(())
+    }
+
+    fn profile(&self, phase: &Phase) -> &'static str {
+        phase.profile.unwrap_or(match self.tier {
+            Tier::Default => "default",
+            Tier::Full => "full",
+            Tier::Soak => "soak",
+        })
+    }
+
+    fn nextest(&self, phase: &Phase) -> Command {
+        let mut nextest = Command::new(&self.nextest);
+        nextest.args(["nextest", "run", "--no-tests", "pass"]);
+        nextest
+            .arg("--binaries-metadata")
+            .arg(self.scratch.path().join(BINARIES));
+        nextest.arg("--cargo-metadata").arg(self.scratch.path().join(METADATA));
+        nextest.args(["--profile", self.profile(phase), "--run-ignored", phase.ignored]);
+        nextest
+            .arg("-E")
+            .arg(format!("({}) & ({})", phase.tests, self.selection));
+        if std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            nextest.arg(format!(
+                "--test-threads={}",
+                MAX_PARALLEL_TESTS.min(TESTS_PER_CORE * cores)
+            ));
+        }
+        // Without a terminal there is no progress bar.
+        if !std::io::stdout().is_terminal() {
+            nextest.args(["--status-level", "pass"]);
+        }
+
+        nextest.current_dir(command::root()).env("TMPDIR", self.scratch.path());
+        nextest.env(testenv::SKIPS_VARIABLE, self.skips.directory());
+        nextest
+            .envs(self.environment.iter().cloned())
+            .envs(phase.environment.iter().copied());
+        nextest
+    }
+
+    /// Runs the documentation examples, which nextest cannot.
+    pub(super) fn run_doctests(&self, summary: &mut Summary) -> Result<()> {
+        println!("\n== doctests");
+        let started = Instant::now();
+        let (succeeded, printed) = command::succeeds_and_prints(self.cargo_test().args(["--doc", "--no-fail-fast"]))?;
+        summary.add("doctests", succeeded, Report::from_lines(&printed), started.elapsed());
+        Ok(())
+    }
+
+    /// Writes the JUnit report, prints the summary and returns whether the run passed.
+    pub(super) fn finish(self, summary: Summary) -> Result<bool> {
+        let is_ci = std::env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"));
+        summary.finish(&self.target.join("test-report.xml"), is_ci)
+    }
+}
+
+/// nextest's filter expression for tests whose name, file or crate contains a filter; all tests if there is no filter.
+fn expression(filters: &[&str], crates: &[Crate]) -> String {
+    if filters.is_empty() {
+        return "all()".to_owned();
+    }
+    let each = filters.iter().map(|filter| {
+        // nextest refuses an expression with a part that cannot match anything.
+        let is_crate = crates.iter().any(|known| known.name.contains(filter));
+        let is_file = crates
+            .iter()
+            .flat_map(|known| &known.targets)
+            .any(|target| target.contains(filter));
+        let package = is_crate.then(|| format!(" | package(~{filter})"));
+        let binary = is_file.then(|| format!(" | binary(~{filter})"));
+        format!(
+            "test(~{filter}){}{}",
+            binary.unwrap_or_default(),
+            package.unwrap_or_default()
+        )
+    });
+    each.collect::<Vec<_>>().join(" | ")
+}

@@ -1,0 +1,60 @@
+//! `cargo xtask soak`: the long form of the fault and load tests.
+
+use std::time::Instant;
+
+use anyhow::Result;
+
+use super::{Options, Phase, Runner, Summary, Tier, earlier, fuzz};
+use crate::metadata::Metadata;
+
+/// Tests that have a long form.
+const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back)) | (binary(servers) & test(/^directory::/))";
+
+/// Sizes of the long form: environment variables that the tests read.
+const LONG_SIZES: &[(&str, &str)] = &[
+    ("HEARTH_CLUSTER_AWAY_SECS", "120"),
+    ("HEARTH_CLUSTER_BINDS", "1000"),
+    ("HEARTH_CLUSTER_FAILOVERS", "10"),
+    ("HEARTH_CLUSTER_HERD", "15000"),
+    ("HEARTH_CLUSTER_MATRIX_RUNS", "3"),
+    ("HEARTH_CLUSTER_MESSAGES", "50000"),
+    ("HEARTH_CLUSTER_PAIRS", "12"),
+    ("HEARTH_CLUSTER_STARTS", "20"),
+    ("HEARTH_CLUSTER_TOGGLES", "50"),
+    ("HEARTH_CYCLES", "1000000"),
+    ("HEARTH_DIRECTORY_PEOPLE", "20000"),
+    ("HEARTH_KILL_PAIRS", "200"),
+    ("HEARTH_KILL_ROUNDS", "50"),
+    ("HEARTH_SIM_WORLDS", "1000"),
+];
+
+/// Runs these tests against the release build, which takes hours, and fuzzes afterwards if nothing was selected. With an
+/// `earlier` commit, the rolling restart test upgrades its cluster from there. Returns whether everything passed.
+pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
+    let started = Instant::now();
+    let target = Metadata::read(&[])?.target_directory;
+    let earlier_binary = earlier.map(|commit| earlier::build(commit, &target)).transpose()?;
+    let mut runner = Runner::prepare(Tier::Soak, options.consent, &options.filters)?;
+    for (name, value) in LONG_SIZES {
+        if std::env::var_os(name).is_none() {
+            runner.set(name, value);
+        }
+    }
+    if let Some(binary) = earlier_binary {
+        runner.set("HEARTH_EARLIER_BIN", binary);
+    }
+
+    let mut summary = Summary::new(started.elapsed());
+    runner.run(
+        &[Phase {
+            ignored: "all",
+            ..Phase::new("soak", LONG_TESTS)
+        }],
+        &mut summary,
+    )?;
+    let mut has_passed = runner.finish(summary)?;
+    if earlier.is_none() && options.filters.is_empty() {
+        has_passed &= fuzz(options)?;
+    }
+    Ok(has_passed)
+}
