@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -285,6 +286,8 @@ impl Instance {
         kind.prerequisite().context("SQLite has no server")?.require()?;
         // Always in /tmp, whatever TMPDIR says: the path of a socket must be short.
         let directory = tempfile::Builder::new().prefix("hearth-db-").tempdir_in("/tmp")?.keep();
+        // The socket admits anyone who can reach it as a superuser.
+        std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o700))?;
         if let Some(data) = data {
             std::fs::create_dir_all(data).with_context(|| format!("making {}", data.display()))?;
         }

@@ -50,7 +50,7 @@ impl UnprivilegedUser {
             // Without this bit, access(2) ignores capabilities.
             command.arg("--securebits=+no_setuid_fixup");
         }
-        command.args(["--clear-groups", "--"]).arg(program);
+        command.args(["--clear-groups", "--no-new-privs", "--"]).arg(program);
         command
     }
 
