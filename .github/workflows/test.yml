@@ -47,4 +47,4 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - run: cargo check --all-targets --features e2e
-      - run: ulimit -n 4096 && cargo test --no-fail-fast
+      - run: cargo test --no-fail-fast

@@ -3,6 +3,7 @@
 pub mod authenticator_app;
 pub mod client;
 pub mod databases;
+pub mod descriptors;
 mod faulty_transport;
 pub mod groups;
 pub mod insecure_tls;

@@ -77,6 +77,7 @@ pub struct AccountsLock {
 
 /// Creates an empty database.
 pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
+    crate::descriptors::raise_limit();
     if kind == Kind::Sqlite {
         let directory = tempfile::Builder::new().prefix("hearth-sqlite-").tempdir()?;
         let url = format!("sqlite:{}", directory.path().join("data/hearth.db").display());

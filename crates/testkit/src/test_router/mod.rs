@@ -81,6 +81,7 @@ impl Harness {
         dir: Option<TempDir>,
         more: Option<Arc<dyn Feature>>,
     ) -> Self {
+        crate::descriptors::raise_limit();
         let storage = Storage::open(&options).await.expect("the database opens");
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("the database takes hosts");
         let cheap = auth::Settings {

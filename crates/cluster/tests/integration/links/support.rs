@@ -153,6 +153,7 @@ pub(crate) struct TestGroup {
 
 impl TestGroup {
     pub(crate) fn new() -> Self {
+        testkit::descriptors::raise_limit();
         let authority = Authority::make().unwrap().to_bytes(None).unwrap();
         Self { authority }
     }

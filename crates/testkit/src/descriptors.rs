@@ -1,0 +1,18 @@
+//! The file descriptor limit of a test process.
+
+use std::sync::Once;
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+/// The most that macOS accepts.
+const WANTED: u64 = 10_240;
+
+/// Raises the soft limit as far as allowed. `cargo test` runs one server per core in a single process, which exhausts the
+/// usual defaults of 256 and 1,024.
+pub fn raise_limit() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("the limit is readable");
+        setrlimit(Resource::RLIMIT_NOFILE, WANTED.clamp(soft, hard), hard).expect("the hard limit allows this");
+    });
+}
