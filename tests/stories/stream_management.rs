@@ -38,7 +38,13 @@ async fn the_server_requests_acknowledgements() {
     romeo.send(many).await;
     juliet.receive(|it| it.is("r", ns::STREAM_MANAGEMENT)).await;
     // For a single message, the request comes after a delay.
-    juliet.send("<a xmlns='urn:xmpp:sm:3' h='0'/>").await;
+    juliet
+        .send("<a xmlns='urn:xmpp:sm:3' h='0'/><r xmlns='urn:xmpp:sm:3'/>")
+        .await;
+    juliet.receive(|it| it.is("a", ns::STREAM_MANAGEMENT)).await;
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(10)).await;
+    tokio::time::resume();
     juliet.receive(|it| it.is("r", ns::STREAM_MANAGEMENT)).await;
 }
 

@@ -121,7 +121,9 @@ async fn expect_recovery(kind: Kind) {
 
     server.pause().unwrap();
     let meanwhile = storage.log().append(message("meanwhile")).unwrap();
-    for result in [
+    // Each call waits for a connection until it times out.
+    tokio::time::pause();
+    let results = [
         storage.check().await,
         storage.accounts().get(juliet).await.map(|_| ()),
         storage.blocking().add(juliet, &["paris@verona.example"], 9).await,
@@ -131,7 +133,9 @@ async fn expect_recovery(kind: Kind) {
         storage.cluster().read().await.map(|_| ()),
         storage.cluster().renew(group, 1_000).await.map(|_| ()),
         storage.cluster().servers().await.map(|_| ()),
-    ] {
+    ];
+    tokio::time::resume();
+    for result in results {
         assert!(matches!(result, Err(StorageError::Unavailable(_))), "{result:?}");
     }
 
@@ -360,7 +364,7 @@ async fn a_file_that_is_no_database_is_reported_as_corrupt() {
     assert!(matches!(refused, StorageError::Corrupt(_)), "{refused:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_database_is_unavailable_and_a_bad_url_is_explained() {
     for url in ["postgres://a@127.0.0.1:1/x", "mysql://a@127.0.0.1:1/x"] {
         let refused = Storage::open(&Options::new(url)).await.err().unwrap();
