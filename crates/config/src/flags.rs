@@ -9,9 +9,10 @@ const FLAG_HEADING: &str = "Configuration (also as HEARTH_… variables and in t
 
 /// Adds the flags to `command` and its subcommands. Only those that run a server show them in `--help`.
 pub fn add_flags(command: Command) -> Command {
+    let hidden: Vec<Arg> = flags().map(|flag| flag.hide(true)).collect();
     let command = command.mut_subcommands(|subcommand| match subcommand.get_name() {
         "run" => subcommand,
-        _ => subcommand.args(flags().map(|flag| flag.hide(true))),
+        _ => subcommand.args(&hidden),
     });
     command.args(flags())
 }
