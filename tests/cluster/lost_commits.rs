@@ -171,10 +171,13 @@ async fn lose_accounts(route: Route) -> Result<()> {
                           WHERE m.owner_kind = 0 AND a.localpart LIKE 'new%'";
     let ports = free_ports()?;
     let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+    let pooler;
     let url = match route {
         Route::HostList => address.pair.url(),
-        Route::Pooler => pooler.url(),
+        Route::Pooler => {
+            pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+            pooler.url()
+        }
     };
     let mut fleet = Fleet::prepare_on(&url, 1)?;
     fleet.start_all()?;

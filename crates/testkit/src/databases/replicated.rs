@@ -99,6 +99,7 @@ fn set(server: &Server, name: &str, value: &str) -> Result<()> {
 /// Starts PgBouncer on `port`, in front of the database at the port `target`. `mode` is its `pool_mode`. It has few
 /// connections, so that its clients have to share them.
 pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
+    let pgbouncer = testenv::programs::find("pgbouncer")?;
     let instance = Instance::on_port(Kind::Postgres, port)?;
     let (directory, file) = (instance.directory.display(), instance.directory.join("pgbouncer.ini"));
     let size = if mode == "session" { 40 } else { 6 };
@@ -108,7 +109,7 @@ pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
          pool_mode = {mode}\ndefault_pool_size = {size}\nserver_round_robin = 1\n"
     );
     fs::write(&file, settings)?;
-    let mut command = instance.command(&testenv::programs::find("pgbouncer")?);
+    let mut command = instance.command(&pgbouncer);
     command.arg(file);
     let mut server = Server::supervise(Kind::Postgres, instance, &command)?;
     server.resume()?;
