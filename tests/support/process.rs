@@ -190,8 +190,9 @@ impl Home {
 /// A running server.
 #[derive(Debug)]
 pub struct Server {
-    home: Home,
+    // Dropped first, so that nothing writes to the home directory while it is deleted.
     process: Guarded,
+    home: Home,
     addresses: Addresses,
 }
 
