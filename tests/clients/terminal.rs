@@ -41,7 +41,7 @@ impl Terminal {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("cannot start tmux: run `cargo xtask test`, which installs it")?;
+            .context("cannot start tmux: run `cargo xtask test --full`, which installs it")?;
         let commands = tmux.stdin.take().expect("standard input is piped");
         let output = tmux.stdout.take().expect("standard output is piped");
         let (sender, notices) = channel();

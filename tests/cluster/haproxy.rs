@@ -142,7 +142,7 @@ impl Balancer {
         command.arg("-db").arg("-f").arg(&file);
         let log = directory.path().join("log");
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))
-            .context("Debian's package haproxy is needed: `cargo xtask test` installs it")?;
+            .context("Debian's package haproxy is needed: `cargo xtask test --full` installs it")?;
         let balancer = Self {
             starttls,
             direct_tls,

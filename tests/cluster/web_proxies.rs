@@ -156,7 +156,7 @@ impl Nginx {
             .arg(&file);
         let log = directory.path().join("log");
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))
-            .context("Debian's package nginx is needed: `cargo xtask test` installs it")?;
+            .context("Debian's package nginx is needed: `cargo xtask test --full` installs it")?;
         let nginx = Self {
             address,
             directory,

@@ -81,7 +81,7 @@ impl Prosody {
         let mut command = Command::new("prosody");
         command.arg("-F").arg("--config").arg(&file);
         let process = block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))
-            .context("Debian's package prosody is needed: `cargo xtask test` installs it")?;
+            .context("Debian's package prosody is needed: `cargo xtask test --full` installs it")?;
         let prosody = Self {
             directory,
             clients,

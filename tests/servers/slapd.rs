@@ -98,7 +98,7 @@ impl Slapd {
         let mut add = child::bounded(testenv::programs::find("slapadd")?, START_TIMEOUT);
         add.arg("-q").arg("-f").arg(&file).arg("-l").arg(&ldif);
         block_in_place(|| child::run(&mut add, ""))
-            .context("Debian's package slapd is needed: `cargo xtask test` installs it")?;
+            .context("Debian's package slapd is needed: `cargo xtask test --full` installs it")?;
         let mut slapd = Self {
             process: None,
             directory,
