@@ -140,6 +140,8 @@ async fn expect_recovery(kind: Kind) {
     }
 
     server.resume().unwrap();
+    // Other calls fail fast until the database has answered once.
+    meanwhile.await.unwrap();
     storage.check().await.unwrap();
     storage
         .blocking()
@@ -147,7 +149,6 @@ async fn expect_recovery(kind: Kind) {
         .await
         .unwrap();
     storage.vcards().set(juliet, b"<vCard/>", 99).await.unwrap();
-    meanwhile.await.unwrap();
     assert!(storage.cluster().renew(group, 1_000).await.unwrap());
     assert!(
         storage
