@@ -218,9 +218,25 @@ fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
     )
 }
 
-/// Administrators read node IDs, so their gap is smaller. Stanza IDs contain a node ID's low 12 bits, which advance by only
-/// 100 so that they do not wrap around to those of a running node.
+/// Administrators read node IDs, so their gap is smaller.
+///
+/// Stanza IDs consist of the time and a node ID's low 12 bits, so those bits are what keeps them unique if the clock steps
+/// back. They advance by only a few hundred, in order not to wrap around to those of a running node.
 fn node_id_gap() -> i64 {
-    let [random] = secure_random::bytes();
-    ((4 + i64::from(random)) << 12) + 100
+    let [high, low] = secure_random::bytes().map(i64::from);
+    ((4 + high) << 12) + 100 + low
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn epochs_that_start_from_the_same_state_differ_in_their_stanza_id_bits() {
+        let low_bits: BTreeSet<i64> = (0..100).map(|_| node_id_gap() & 0xfff).collect();
+        assert!(low_bits.len() > 10, "{low_bits:?}");
+        assert!(low_bits.iter().all(|gap| (100..512).contains(gap)), "{low_bits:?}");
+    }
 }

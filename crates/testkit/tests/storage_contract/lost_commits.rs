@@ -1,8 +1,9 @@
 //! No ID or version is issued twice, even if the database loses commits and no process remembers them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use storage::{AccountId, HostId, Options, PushDevice, RosterItem, RosterSince, Storage};
+use storage::{AccountId, Clock, HostId, LogId, Options, PushDevice, RosterItem, RosterSince, Storage, SystemClock};
 use testkit::databases::{Durability, Kind, Server};
 
 use crate::backup::restore;
@@ -73,6 +74,45 @@ async fn never_reuses_lost_ids(kind: Kind) {
     let another_node = Storage::open(&options).await.unwrap();
     let next = create_account(&another_node, host, "nurse").await;
     assert_eq!(next.get(), previous["account"] + 1, "IDs are skipped once per failover");
+}
+
+/// The worst case of a clock that steps back: every process sees the same microsecond.
+struct StoppedClock(i64);
+
+impl Clock for StoppedClock {
+    fn now_micros(&self) -> i64 {
+        self.0
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a database server"]
+async fn lost_stanza_ids_are_not_reused_when_the_clock_steps_back() {
+    for kind in [Kind::Postgres, Kind::Mysql] {
+        let mut server = Server::start(kind, Durability::Full).unwrap();
+        let options = Options {
+            clock: Arc::new(StoppedClock(SystemClock.now_micros())),
+            ..Options::new(server.url())
+        };
+        stanza_ids_of_new_node(&options).await;
+        server.save_snapshot().unwrap();
+        let lost = stanza_ids_of_new_node(&options).await;
+
+        server.revert_to_snapshot().unwrap();
+        let issued = stanza_ids_of_new_node(&options).await;
+
+        let first_time = |ids: &BTreeSet<LogId>| ids.first().unwrap().timestamp();
+        assert_eq!(first_time(&issued), first_time(&lost), "{kind}: the time repeats");
+        assert!(issued.is_disjoint(&lost), "{kind}");
+    }
+}
+
+async fn stanza_ids_of_new_node(options: &Options) -> BTreeSet<LogId> {
+    let storage = Storage::open(options).await.unwrap();
+    storage.log().set_node(storage.cluster().take_number().await.unwrap());
+    let ids = (0..LOST_IDS).map(|_| storage.log().next_id()).collect();
+    storage.close().await.unwrap();
+    ids
 }
 
 #[tokio::test]
