@@ -218,6 +218,9 @@ impl Commands {
 
     fn below(&self, parent: &str, order: &str) -> Vec<clap::Command> {
         let word_of = |path: &'static str| {
+            if !path.starts_with(parent) {
+                return None;
+            }
             let (above, word) = path.rsplit_once('.').unwrap_or(("", path));
             (above == parent).then_some(word)
         };
