@@ -60,6 +60,11 @@ impl Wrapper {
         self
     }
 
+    pub(super) fn current_dir(mut self, directory: &Path) -> Self {
+        self.setup += &format!("cd {} || exit\n", quote(directory));
+        self
+    }
+
     /// Inserts an argument before the caller's, but after `--no-defaults` and the like, which MariaDB requires first.
     pub(super) fn prepend(mut self, argument: impl AsRef<OsStr>) -> Self {
         let argument = quote(argument);

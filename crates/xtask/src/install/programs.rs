@@ -109,9 +109,11 @@ pub(super) fn mariadb(target: &Path) -> Result<()> {
         .wrapper("usr/sbin/mariadbd")?
         .prepend(&basedir)
         .expose(target, "mariadbd")?;
+    // COMPAT(MariaDB, 10.11): this script splits its base directory at spaces, so it gets a relative one.
     unpacked
         .wrapper("usr/bin/mariadb-install-db")?
-        .prepend(&basedir)
+        .current_dir(&unpacked.root)
+        .prepend("--basedir=./usr")
         .expose(target, "mariadb-install-db")?;
     for name in MARIADB_CLIENTS {
         unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)?;
