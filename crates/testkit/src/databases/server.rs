@@ -59,6 +59,8 @@ pub(super) struct Instance {
 /// done or dead, it ends the server and removes its directory. `$1` is the directory, the rest the command.
 const SUPERVISOR: &str = r#"
 directory=$1; shift
+# The owner may die before it reads an answer.
+trap : PIPE
 children() { cat "/proc/$server/task/$server/children" 2>/dev/null || pgrep -P "$server" 2>/dev/null; }
 signal() { [ -n "$server" ] && kill -"$1" "$server" $(children) 2>/dev/null; }
 stop() { signal CONT; [ -n "$server" ] && kill -"$HEARTH_STOP_SIGNAL" "$server" 2>/dev/null; wait "$server" 2>/dev/null; server=; }
