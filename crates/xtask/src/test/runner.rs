@@ -37,6 +37,7 @@ pub(super) struct Runner {
     /// Also the tests' `TMPDIR`, so that nothing remains of a test that is skipped or killed.
     scratch: TempDir,
     environment: Vec<(String, OsString)>,
+    _lock: fs::File,
 }
 
 impl Runner {
@@ -44,6 +45,7 @@ impl Runner {
     pub(super) fn prepare(tier: Tier, consent: Consent, filters: &[&str]) -> Result<Self> {
         let metadata = Metadata::read(&[])?;
         let target = metadata.target_directory;
+        let lock = lock_target(&target)?;
         if tier != Tier::Default {
             // Many tests of the full tier are merely slow, so a selection may well pass without root.
             ensure!(
@@ -70,6 +72,7 @@ impl Runner {
             skips,
             scratch,
             environment: Vec::new(),
+            _lock: lock,
             target,
         };
         runner.build()?;
@@ -223,6 +226,17 @@ impl Runner {
         let is_ci = std::env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"));
         summary.finish(&self.target.join("test-report.xml"), is_ci)
     }
+}
+
+/// Waits for other runs, which share the tools, executables and reports. Proceeds if the file system cannot lock.
+fn lock_target(target: &Path) -> Result<fs::File> {
+    fs::create_dir_all(target)?;
+    let directory = fs::File::open(target)?;
+    if matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+        println!("waiting for another test run in {}", target.display());
+        directory.lock()?;
+    }
+    Ok(directory)
 }
 
 /// nextest's filter expression for tests whose name, file or crate contains a filter; all tests if there is no filter.
