@@ -42,7 +42,8 @@ pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
 /// The list of packages is written last, so an interrupted installation starts over.
 pub(crate) fn install_once(directory: &Path, wanted: &[&str], install: impl FnOnce() -> Result<()>) -> Result<()> {
     let list = directory.join(INSTALLED_LIST);
-    let contents = wanted.join("\n");
+    // Shebangs and links contain absolute paths, so an installation does not survive a move.
+    let contents = format!("{}\n{}", directory.display(), wanted.join("\n"));
     if fs::read_to_string(&list).is_ok_and(|installed| installed == contents) {
         return Ok(());
     }
