@@ -145,6 +145,8 @@ impl Chromium {
         // The browser then inherits the driver's output pipe, so `Driver` can wait for all of its processes.
         command.arg("--enable-chrome-logs");
         command.env("TMPDIR", directory.path());
+        // The console follows the browser's language, which would otherwise be the desktop's.
+        command.env("LANGUAGE", "en_US");
         // The browser finds its trusted certificates there.
         command.env("HOME", directory.path());
         // If chromedriver chooses the port itself, another program may have it for IPv4.
