@@ -115,11 +115,11 @@ fn violations_of(subject: &Crate) -> Vec<String> {
     for dependency in &subject.dependencies {
         violations.extend(check_dependency(name, position, dependency));
     }
-    // Tests may use the test kit. For their other dependencies, the layers hold too.
+    // Tests may use `testkit` and `testenv`. For their other dependencies, the layers hold too.
     for dependency in subject
         .dev_dependencies
         .iter()
-        .filter(|name| !name.starts_with("testkit"))
+        .filter(|name| !name.starts_with("testkit") && *name != "testenv")
     {
         violations.extend(check_layer(name, position, dependency));
     }
