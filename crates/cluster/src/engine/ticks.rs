@@ -94,7 +94,7 @@ impl Driver {
             return;
         };
         let (me, voters) = (incarnation.me, consensus.voters());
-        if !voters.contains(&me) || self.last_election_at >= dead_since {
+        if !voters.contains(&me) {
             return;
         }
         let silence = incarnation.links.heard(leader).map_or(Micros::MAX, |heard| {
@@ -103,7 +103,7 @@ impl Driver {
         let is_last = voters
             .iter()
             .all(|node| *node <= me || self.lease.is_proven_dead(*node));
-        if is_election_due(silence, now - dead_since, is_last) {
+        if is_election_due(silence, now - dead_since, now - self.last_election_at, is_last) {
             self.last_election_at = now;
             let consensus = Arc::clone(consensus);
             tokio::spawn(async move { consensus.elect().await });
@@ -126,8 +126,13 @@ impl Driver {
     }
 }
 
-/// Returns `true` if it is time to replace a leader that was proven dead `dead_for` ago.
-fn is_election_due(silence: Micros, dead_for: Micros, is_last: bool) -> bool {
+/// Returns `true` if it is time to replace a leader that was proven dead `dead_for` ago. This node last
+/// forced an election `since_election` ago.
+fn is_election_due(silence: Micros, dead_for: Micros, since_election: Micros, is_last: bool) -> bool {
+    if since_election <= dead_for {
+        return false;
+    }
+
     let delay = if silence >= dead_for {
         DEAD_LEADER_SILENCE
     } else {
@@ -146,7 +151,11 @@ mod tests {
     fn a_dead_leader_is_replaced_soon_unless_it_was_heard_after_the_proof() {
         let check = |silence, dead_for, is_last, expected| {
             let case = format!("silence {silence}, dead for {dead_for}, last voter: {is_last}");
-            assert_eq!(is_election_due(silence, dead_for, is_last), expected, "{case}");
+            assert_eq!(
+                is_election_due(silence, dead_for, Micros::MAX, is_last),
+                expected,
+                "{case}"
+            );
         };
         check(Micros::MAX, 199_000, false, false);
         check(Micros::MAX, 200_000, false, true);
@@ -154,5 +163,16 @@ mod tests {
         check(400_000, 350_000, true, true);
         check(800_000, 900_000, false, false);
         check(950_000, 9_000_000, false, true);
+    }
+
+    #[test]
+    fn a_voter_forces_one_election_per_dead_leader() {
+        let dead_for = 5 * SECOND;
+        let is_due = |since_election| is_election_due(Micros::MAX, dead_for, since_election, true);
+
+        assert!(is_due(dead_for + 1), "that election replaced an earlier leader");
+        for since_election in [0, SECOND, dead_for] {
+            assert!(!is_due(since_election), "{since_election} µs after the first round");
+        }
     }
 }
