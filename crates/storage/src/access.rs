@@ -83,7 +83,7 @@ impl Transaction {
     /// Records that a device is logged out. The caller has locked the account.
     pub(crate) async fn record_revocation(&mut self, account: AccountId, device: &Device) -> Result<(), StorageError> {
         const NTH_NEWEST: &str =
-            "SELECT version FROM device_revocations WHERE account_id = ? ORDER BY version DESC LIMIT 1 OFFSET ?";
+            "SELECT version FROM device_revocations WHERE account_id = ? ORDER BY version + 0 DESC LIMIT 1 OFFSET ?";
         const ADD: &str = "INSERT INTO device_revocations (account_id, version, client, resource) VALUES (?, ?, ?, ?)";
         const TRIM: &str = "DELETE FROM device_revocations WHERE account_id = ? AND version <= ?";
         let newest = self.row(NTH_NEWEST, args![account, 0_i64]).await?;

@@ -222,7 +222,7 @@ impl AuditLog {
             address_suffix.as_str(),
             i64::from(limit)
         ];
-        let rows = self.db.rows(PAGE, values).await?;
+        let rows = self.db.rows_descending(PAGE, values).await?;
         rows.iter().map(AuditEntry::read).collect()
     }
 }

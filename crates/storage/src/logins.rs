@@ -226,7 +226,7 @@ impl Accounts {
                     concat!(
                         ", sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, sha256_salt, sha256_iterations, \
                          sha256_stored_key, sha256_server_key, source, invited_by, young_until, \
-                         (SELECT MAX(r.version) FROM device_revocations r WHERE r.account_id = accounts.id)",
+                         (SELECT MAX(r.version + 0) FROM device_revocations r WHERE r.account_id = accounts.id)",
                         $tokens
                     ),
                     concat!("LEFT JOIN account_origins ON account_id = id ", $join, "WHERE host_id = ? AND localpart = ?")

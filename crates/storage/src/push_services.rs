@@ -178,7 +178,7 @@ impl PushServices {
     #[crate::boxed]
     pub async fn states(&self, account: AccountId) -> Result<Vec<PushState>, StorageError> {
         const STATES: &str = "SELECT service, resource, notified_at, last_error, failures FROM push_services \
-                              WHERE account_id = ? ORDER BY id DESC";
+                              WHERE account_id = ? ORDER BY id + 0 DESC";
         let read = |row: &Row| {
             let failures = row.int(4)?.unsigned_abs();
             Ok(PushState {

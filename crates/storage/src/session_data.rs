@@ -146,6 +146,11 @@ impl Accounts {
         if row.int(0)? != credentials_version || row.flag(1)? && lock.is_in_force(now) {
             return Ok(SessionStart::Refused);
         }
+        let mut archive = None;
+        if with_archive {
+            let ends = self.log.read_ends(&row, 14)?;
+            archive = Some(self.log.confirm_last_delivered(account.into(), ends).await?);
+        }
         let has = |column| row.maybe_int(column).map(|value| value.is_some());
         Ok(SessionStart::Valid(SessionData {
             roster_version: row.maybe_int(3)?.unwrap_or(first_version(account)),
@@ -158,7 +163,7 @@ impl Accounts {
             unconverted_vcard: row.maybe_bytes(11)?,
             avatar_config: row.maybe_text(12)?,
             avatar_metadata: row.maybe_bytes(13)?,
-            archive: with_archive.then(|| self.log.read_ends(&row, 14)).transpose()?,
+            archive,
         }))
     }
 

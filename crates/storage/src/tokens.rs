@@ -142,7 +142,7 @@ impl Tokens {
     #[crate::boxed]
     pub async fn find(&self, account: AccountId, client: &str) -> Result<Vec<Token>, StorageError> {
         const FIND: &str = "SELECT id, mechanism, secret, expires_at, counter, created_at FROM tokens \
-                            WHERE account_id = ? AND client = ? AND expires_at > ? ORDER BY id DESC";
+                            WHERE account_id = ? AND client = ? AND expires_at > ? ORDER BY id + 0 DESC";
         let rows = self.db.rows(FIND, args![account, client, self.clock.now()]).await?;
         rows.iter().filter_map(|row| Token::read(row, 0).transpose()).collect()
     }

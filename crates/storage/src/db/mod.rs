@@ -9,6 +9,7 @@ mod commit_marks;
 mod connect;
 mod connection;
 mod connection_health;
+mod descending;
 pub(crate) mod encryption;
 mod epoch;
 mod long_transaction;

@@ -5,7 +5,7 @@
 use super::page::{PageSize, page_columns};
 use super::{Log, LogOwner, LogPage, StoredMessage};
 use crate::db::{Row, Sql, Value, args};
-use crate::{LogId, StorageError};
+use crate::{DatabaseKind, LogId, StorageError};
 
 /// Messages to find in an archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -174,9 +174,11 @@ impl Log {
         let (mut values, has_peer) = filter.values(owner, self.clock.content_micros());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());
-        let statements = if has_peer { WITH_PEER } else { ALL };
-        let sql = statements[usize::from(end == PageEnd::Newest)];
-        let rows = self.db.rows(sql, &values).await?;
+        let [oldest, newest] = if has_peer { WITH_PEER } else { ALL };
+        let rows = match end {
+            PageEnd::Oldest => self.db.rows(oldest, &values).await?,
+            PageEnd::Newest => self.db.rows_descending(newest, &values).await?,
+        };
         self.read_page(owner, rows, end, size).await
     }
 
@@ -193,7 +195,30 @@ impl Log {
         );
         self.flush_messages().await?;
         let row = self.db.row(ENDS, &self.ends_values(owner)).await?;
-        row.map_or(Ok(None), |row| self.read_ends(&row, 0))
+        let ends = row.map_or(Ok(None), |row| self.read_ends(&row, 0))?;
+        self.confirm_last_delivered(owner, ends).await
+    }
+
+    /// Corrects [`ArchiveEnds::last_delivered`] if InnoDB's backward scan skipped it (see `db::descending`). A value that
+    /// is too low would keep older undelivered messages from being sent at login.
+    pub(crate) async fn confirm_last_delivered(
+        &self,
+        owner: LogOwner,
+        mut ends: Option<ArchiveEnds>,
+    ) -> Result<Option<ArchiveEnds>, StorageError> {
+        const LATER: &str = "SELECT MAX(id + 0) FROM message_log FORCE INDEX (message_log_archive) \
+                             WHERE owner_kind = ? AND owner_id = ? AND archived = 1 AND delivered = 1 AND id > ? AND id <= ?";
+        if let Some(ends) = &mut ends
+            && self.db.kind() == DatabaseKind::Mysql
+            && ends.last_delivered < Some(ends.last)
+        {
+            let (kind, number) = owner.columns();
+            let after = ends.last_delivered.unwrap_or(LogId::MIN);
+            if let Some(row) = self.db.row(LATER, args![kind, number, after, ends.last]).await? {
+                ends.last_delivered = row.maybe_int(0)?.map(LogId::from_raw).or(ends.last_delivered);
+            }
+        }
+        Ok(ends)
     }
 
     pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {

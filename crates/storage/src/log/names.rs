@@ -52,7 +52,7 @@ impl Log {
             newer = self.index_names(conversation, newer, conversation.end).await?;
         }
         loop {
-            if let Some(found) = self.db.row(FIND, args![name, before]).await? {
+            if let Some(found) = self.db.rows_descending(FIND, args![name, before]).await?.pop() {
                 return self.get(conversation.owner, found.log_id(0)?).await;
             }
             let Some(oldest) = older else { return Ok(None) };

@@ -38,8 +38,10 @@ macro_rules! newest_first {
 struct LimitedArchive {
     owner: AccountId,
     limits: ArchiveLimits,
-    /// Oldest and newest message; `None` if the archive is empty.
-    ends: Option<(LogId, LogId)>,
+    /// `None` if the archive is empty.
+    oldest: Option<LogId>,
+    /// `None` if the archive is empty, or if a backward scan missed its messages (see `db::descending`).
+    newest: Option<LogId>,
 }
 
 impl LimitedArchive {
@@ -48,14 +50,14 @@ impl LimitedArchive {
             let own = row.maybe_int(column)?;
             Ok::<_, StorageError>(own.map_or(default, |own| u32::try_from(own).unwrap_or(default)))
         };
-        let ends = row.maybe_int(3)?.zip(row.maybe_int(4)?);
         Ok(Self {
             owner: row.account(0)?,
             limits: ArchiveLimits {
                 max_days: own(1, defaults.max_days)?,
                 max_messages: own(2, defaults.max_messages)?,
             },
-            ends: ends.map(|(first, last)| (LogId::from_raw(first), LogId::from_raw(last))),
+            oldest: row.maybe_int(3)?.map(LogId::from_raw),
+            newest: row.maybe_int(4)?.map(LogId::from_raw),
         })
     }
 }
@@ -110,7 +112,7 @@ impl Log {
     }
 
     async fn apply_limits(&self, archive: &LimitedArchive, must_count: bool) -> Result<u64, StorageError> {
-        let Some((oldest, newest)) = archive.ends else {
+        let Some(oldest) = archive.oldest else {
             return Ok(0);
         };
         let now = self.clock.now_micros();
@@ -122,7 +124,9 @@ impl Log {
                 deleted += self.delete_archived(owner, Some(first_kept)).await?;
             }
         }
-        let is_new = self.clock.micros_of(newest) > now - DAY_MICROS;
+        let is_new = archive
+            .newest
+            .is_none_or(|id| self.clock.micros_of(id) > now - DAY_MICROS);
         if archive.limits.max_messages > 0 && (must_count || is_new) {
             deleted += self.delete_surplus(owner, archive.limits.max_messages).await?;
         }
@@ -132,14 +136,15 @@ impl Log {
     /// Deletes the oldest messages of an archive that has more than `max`.
     async fn delete_surplus(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
         const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
-                              ORDER BY id DESC LIMIT 1 OFFSET ?";
+                              ORDER BY id LIMIT 1 OFFSET ?";
         const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
         let ((kind, number), max) = (owner.columns(), i64::from(max));
         // This reads only the index, and most archives are not full.
         if self.db.row(BEYOND, args![kind, number, max]).await?.is_none() {
             return Ok(0);
         }
-        match self.db.row(OLDEST_KEPT, args![kind, number, i64::MAX, max - 1]).await? {
+        let values = args![kind, number, i64::MAX, max - 1];
+        match self.db.rows_descending(OLDEST_KEPT, values).await?.pop() {
             Some(row) => self.delete_archived(owner, Some(row.log_id(0)?)).await,
             None => Ok(0),
         }
@@ -162,7 +167,7 @@ impl Log {
         loop {
             let rows = self
                 .db
-                .rows(SIZES, args![kind, number, before, i64::from(STEP)])
+                .rows_descending(SIZES, args![kind, number, before, i64::from(STEP)])
                 .await?;
             for row in &rows {
                 before = row.log_id(0)?;

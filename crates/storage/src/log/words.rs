@@ -178,8 +178,11 @@ impl Log {
             self.clock.now_micros(),
             i64::from(limit)
         ];
-        let sql = if end == PageEnd::Newest { NEWEST } else { OLDEST };
-        let rows = self.db.rows(sql, &[&first, &rest[..]].concat()).await?;
+        let values = [&first, &rest[..]].concat();
+        let rows = match end {
+            PageEnd::Oldest => self.db.rows(OLDEST, &values).await?,
+            PageEnd::Newest => self.db.rows_descending(NEWEST, &values).await?,
+        };
         self.read_page(owner, rows, end, size).await
     }
 

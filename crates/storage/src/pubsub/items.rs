@@ -87,15 +87,18 @@ impl Pubsub {
         let (limit, skipped) = (i64::from(limit), i64::from(skipped));
         let now = self.clock.content_micros();
         let values = args![node.id, node.version, now, position, limit, skipped];
-        let rows = self.db.rows(sql, values).await?;
-        let mut items: Vec<PubsubItem> = rows
-            .iter()
-            .map(|row| PubsubItem::read(row, 0))
-            .collect::<Result<_, _>>()?;
+        let read = |row: &Row| PubsubItem::read(row, 0);
         if sql == BACKWARD {
-            items.reverse();
+            self.db
+                .rows_descending(sql, values)
+                .await?
+                .iter()
+                .rev()
+                .map(read)
+                .collect()
+        } else {
+            self.db.rows(sql, values).await?.iter().map(read).collect()
         }
-        Ok(items)
     }
 
     /// Reads the items with these ids, the oldest first. Returns none if the node has changed since it was read.
@@ -122,13 +125,13 @@ impl Pubsub {
     /// Ids of the newest items, the newest first. Returns none if the node has changed since it was read.
     #[crate::boxed]
     pub async fn item_ids(&self, node: &PubsubNode, limit: u32) -> Result<Vec<String>, StorageError> {
-        const IDS: &str = "SELECT item.item_id FROM pubsub_items item JOIN pubsub_nodes n ON n.id = item.node_id \
+        const IDS: &str = "SELECT item.ordinal, item.item_id FROM pubsub_items item JOIN pubsub_nodes n ON n.id = item.node_id \
                            WHERE item.node_id = ? AND n.version = ? AND (item.expires_at IS NULL OR item.expires_at > ?) \
                            ORDER BY item.ordinal DESC LIMIT ?";
         let now = self.clock.content_micros();
         let values = args![node.id, node.version, now, i64::from(limit)];
-        let rows = self.db.rows(IDS, values).await?;
-        rows.iter().map(|row| row.text(0)).collect()
+        let rows = self.db.rows_descending(IDS, values).await?;
+        rows.iter().map(|row| row.text(1)).collect()
     }
 
     /// Position of the item with this id.
