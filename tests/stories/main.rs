@@ -2,6 +2,7 @@
 //!
 //! Every story creates its own users. The database is SQLite unless `HEARTH_STORY_DATABASE` names another one.
 
+mod barriers;
 mod binding;
 mod chat;
 mod client_state;

@@ -57,6 +57,19 @@ impl RoomHarness {
         }
     }
 
+    /// Adds rooms to an existing router. They are not notified of account or group changes.
+    pub async fn on(harness: Harness) -> Self {
+        let settings = Settings::default().live();
+        let table = RoomTable::default();
+        let rooms = serve(&harness, &settings, &table, None).await;
+        Self {
+            harness,
+            rooms,
+            settings,
+            table,
+        }
+    }
+
     /// Waits until an empty room is no longer in memory. That needs a short [`Settings::unload_after_secs`].
     pub async fn wait_until_unloaded(&self, room: &str) {
         while self.table.0.lock().claims.contains_key(room) {

@@ -1,0 +1,118 @@
+//! Message shape × content barrier, for local and remote senders.
+
+#![expect(clippy::unwrap_used, reason = "a failed step ends the test")]
+
+/// Lists the variants of an enum. Omitting one fails to compile.
+macro_rules! variants {
+    ($name:ident: $($variant:ident),+) => {{
+        let _exhaustive = |value: $name| match value {
+            $($name::$variant)|+ => (),
+        };
+        [$($name::$variant),+]
+    }};
+}
+
+mod shapes;
+mod world;
+
+use shapes::{Indirect, Payload, Shape};
+use world::World;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Local,
+    Remote,
+}
+
+/// Declares the barriers, each with the test that checks its column.
+macro_rules! barriers {
+    ($($variant:ident => $test:ident,)+) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        enum Barrier {
+            $($variant,)+
+        }
+
+        $(
+            #[tokio::test]
+            async fn $test() {
+                Box::pin(check_column(Barrier::$variant)).await;
+            }
+        )+
+    };
+}
+
+barriers! {
+    PairRule => no_shape_evades_a_rule_between_two_people,
+    WordRule => no_shape_evades_a_word_rule,
+    LinkRule => no_shape_evades_a_link_rule,
+    MaskRule => no_shape_evades_masking,
+    PairHook => no_shape_evades_a_hook_between_two_people,
+    SpamLimit => no_shape_evades_the_spam_limit,
+    StrangerRefusal => no_shape_evades_stranger_refusal,
+    Compliance => no_shape_evades_the_compliance_archive,
+}
+
+/// What became of a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Stopped,
+    Delivered,
+    DeliveredAndRecorded,
+}
+
+async fn check_column(barrier: Barrier) {
+    let mut wrong = Vec::new();
+    for origin in variants!(Origin: Local, Remote) {
+        let mut world = World::open(origin).await;
+        for barrier in [None, Some(barrier)] {
+            if let Some(barrier) = barrier {
+                world.raise(barrier).await;
+            }
+            for shape in Shape::all() {
+                let expected = expected(shape, origin, barrier);
+                let found = world.attempt(shape).await;
+                if found != expected {
+                    wrong.push(format!(
+                        "{origin:?} {shape:?}, barrier {barrier:?}: {found:?}, not {expected:?}"
+                    ));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The expected cell. Without a barrier, it is the control.
+fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
+    // These forgeries are stripped whatever the configuration.
+    if let (Shape::Direct(_, Payload::Carbon), _) | (Shape::Direct(_, Payload::MamResult), Origin::Local) =
+        (shape, origin)
+    {
+        return Outcome::Stopped;
+    }
+    let is_relayed = match shape {
+        Shape::Direct(..) | Shape::Indirect(Indirect::ErrorText | Indirect::SubscriptionStatus) => false,
+        Shape::Indirect(
+            Indirect::PubsubItem
+            | Indirect::PubsubLastItem
+            | Indirect::RoomPrivateMessage
+            | Indirect::RoomInvitation
+            | Indirect::RoomDecline,
+        ) => true,
+    };
+    match barrier {
+        None => Outcome::Delivered,
+        // Rooms and PubSub apply their own rate limits to remote senders.
+        Some(Barrier::SpamLimit) if is_relayed && origin == Origin::Remote => Outcome::Delivered,
+        Some(Barrier::Compliance) => Outcome::DeliveredAndRecorded,
+        Some(
+            Barrier::PairRule
+            | Barrier::WordRule
+            | Barrier::LinkRule
+            | Barrier::MaskRule
+            | Barrier::PairHook
+            | Barrier::SpamLimit
+            | Barrier::StrangerRefusal,
+        ) => Outcome::Stopped,
+    }
+}
