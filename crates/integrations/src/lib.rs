@@ -26,7 +26,6 @@ mod sessions;
 mod settings;
 mod stream;
 mod table;
-mod texts;
 mod warnings;
 mod webhook;
 mod words;

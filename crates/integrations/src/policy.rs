@@ -2,9 +2,10 @@
 //! lists can refuse.
 
 use std::{
+    borrow::Cow,
     cell::OnceCell,
     pin::Pin,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 
 use auth::{Attempt, Refusal, Screening};
@@ -13,14 +14,14 @@ use protocol::{
     Child, Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::http_upload,
 };
-use router::{Policy, Router, Session, Trust, async_trait, content_of, is_news};
+use router::{Policy, Router, Session, StanzaView, Trust, async_trait, content_of, replace_body, rewrite_texts};
 
 use crate::{
     Action, Effect, HookFile, HookQuestion, Integrations,
     hook::Hook,
     loaded::Counts,
     table::{Case, Party, Set, Table},
-    texts, words,
+    words,
 };
 
 /// All rules, or all hooks.
@@ -62,13 +63,14 @@ impl<T> Lists<T> {
 
 impl Lists<Rule> {
     /// Applies the rules. `is_counted` is false for what nobody has written, such as a typing notification.
-    fn apply(
+    fn apply<'t>(
         &self,
         case: &Case<'_>,
-        texts: impl Fn() -> Vec<String>,
+        texts: impl Fn() -> Cow<'t, [String]>,
         is_counted: impl Fn() -> bool,
     ) -> Result<Masks<'_>, Refusal> {
-        let (known, mut masks) = (OnceCell::new(), Vec::new());
+        let known = OnceCell::new();
+        let mut masks = Vec::new();
         for table in self.of(case) {
             let mut masking = Set::default();
             for (entry, rule) in table.matching(case, || known.get_or_init(&texts)) {
@@ -89,20 +91,42 @@ impl Lists<Rule> {
 }
 
 impl Lists<Hook> {
-    fn matching(&self, case: &Case<'_>, texts: impl Fn() -> Vec<String>) -> Vec<&Hook> {
-        let known = OnceLock::new();
+    fn matching<'t>(&self, case: &Case<'_>, texts: impl Fn() -> Cow<'t, [String]>) -> Vec<&Hook> {
+        let known = OnceCell::new();
         let hooks = self
             .of(case)
             .flat_map(|table| table.matching(case, || known.get_or_init(&texts)));
         hooks.map(|(_, hook)| hook).collect()
     }
+
+    /// The questions about a stanza, in order. A hook that matches a final recipient is asked about that user instead of
+    /// the room, so that it sees each delivery once.
+    fn questions<'c>(
+        &self,
+        addressed: Case<'c>,
+        relayed: &[Case<'c>],
+        view: &StanzaView<'_>,
+    ) -> Vec<(&Hook, Case<'c>)> {
+        let mut questions = Vec::new();
+        for case in relayed {
+            for hook in self.matching(case, || texts_of(case.action, view)) {
+                questions.push((hook, *case));
+            }
+        }
+        for hook in self.matching(&addressed, || texts_of(addressed.action, view)) {
+            if !questions.iter().any(|(asked, _)| std::ptr::eq(*asked, hook)) {
+                questions.push((hook, addressed));
+            }
+        }
+        questions
+    }
 }
 
 impl Integrations {
     /// The case of a stanza, if `lists` may have something for it.
-    fn case_of<'a, T>(lists: &Lists<T>, router: &Router, stanza: &'a Stanza) -> Option<Case<'a>> {
-        let (from, to) = stanza.from.as_ref().zip(stanza.to.as_ref())?;
-        let action = action_of(router, stanza, to).filter(|action| lists.may_have(*action))?;
+    fn case_of<'a, T>(lists: &Lists<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
+        let (from, to) = view.author().zip(view.recipient())?;
+        let action = action_of(router, view, to).filter(|action| lists.may_have(*action))?;
         // Notes to oneself are private, and the copies of a multicast are decided one by one.
         let is_to_other = from.bare_str() != to.bare_str() && !is_host(router, to);
         is_to_other.then(|| case_between(router, action, from, to))
@@ -116,7 +140,7 @@ impl Integrations {
         question: impl FnOnce() -> HookQuestion,
         origin: &str,
     ) -> Result<(), Refusal> {
-        let (loaded, texts) = (self.loaded.load_full(), || vec![name.to_owned()]);
+        let (loaded, texts) = (self.loaded.load_full(), || Cow::from(vec![name.to_owned()]));
         loaded.rules.apply(&case, texts, || true)?;
         let question = question();
         for hook in loaded.hooks.matching(&case, texts) {
@@ -132,56 +156,64 @@ impl Integrations {
 
 #[async_trait]
 impl Policy for Integrations {
-    fn apply_rules(&self, router: &Router, stanza: &mut Stanza) -> Result<(), StanzaError> {
+    fn apply_rules(&self, router: &Router, view: &StanzaView<'_>) -> Result<Option<Stanza>, StanzaError> {
         if !self.has_policy() {
-            return Ok(());
+            return Ok(None);
         }
         let loaded = self.loaded.load();
-        let Some(case) = Self::case_of(&loaded.rules, router, stanza) else {
-            return Ok(());
+        let Some(case) = Self::case_of(&loaded.rules, router, view) else {
+            return Ok(None);
         };
-        match loaded
+        let masks = loaded
             .rules
-            .apply(&case, || texts_of(case.action, stanza), || is_written(stanza))
-        {
-            Ok(masks) => {
-                for (table, masking) in masks {
-                    texts::rewrite(stanza, |text| masked(text, table, masking));
-                }
-            }
-            // Its recipient waits for it, but not for the text that it repeats.
-            Err(_) if stanza.kind.is_error() => stanza.children.retain(|child| child.is("error", ns::CLIENT)),
-            Err(refusal) => return Err(stanza_error(refusal)),
+            .apply(&case, || texts_of(case.action, view), || is_written(view));
+        let mut rewritten = None;
+        for (table, masking) in masks.map_err(stanza_error)? {
+            let stanza = rewritten.get_or_insert_with(|| view.stanza().clone());
+            rewrite_texts(stanza, |text| masked(text, table, masking));
         }
-        Ok(())
+        Ok(rewritten)
     }
 
-    fn has_hooks(&self, router: &Router, stanza: &Stanza) -> bool {
+    fn has_hooks(&self, router: &Router, view: &StanzaView<'_>) -> bool {
         if !self.has_policy() {
             return false;
         }
         let hooks = &self.loaded.load().hooks;
-        // The copies of a multicast may have hooks.
-        let is_multicast =
-            || stanza.has("addresses", ns::ADDRESSES) && stanza.to.as_ref().is_some_and(|to| is_host(router, to));
-        match Self::case_of(hooks, router, stanza) {
-            Some(case) => is_written(stanza) && !hooks.matching(&case, || texts_of(case.action, stanza)).is_empty(),
-            None => is_multicast(),
-        }
+        let stanza = view.stanza();
+        let Some(case) = Self::case_of(hooks, router, view) else {
+            // The copies of a multicast may have hooks.
+            return stanza.has("addresses", ns::ADDRESSES) && view.recipient().is_some_and(|to| is_host(router, to));
+        };
+        // The final recipient behind a room is not known yet. Only owners have hooks for messages.
+        let may_match_later = case.action == Action::Message
+            && stanza.kind != Kind::Message(MessageType::Groupchat)
+            && view.recipient().is_some_and(|to| router.is_relay(to))
+            && hooks.of_owners.has_for_sender(&case);
+        (may_match_later || !hooks.matching(&case, || texts_of(case.action, view)).is_empty()) && is_written(view)
     }
 
     async fn ask_hooks(
         &self,
         router: &Router,
-        stanza: &mut Stanza,
+        view: &StanzaView<'_>,
+        relayed_to: &[Jid],
         client: Option<&Session>,
-    ) -> Result<(), StanzaError> {
-        let (loaded, original) = (self.loaded.load_full(), stanza.clone());
-        let Some(case) = Self::case_of(&loaded.hooks, router, &original) else {
-            return Ok(());
+    ) -> Result<Option<Stanza>, StanzaError> {
+        let loaded = self.loaded.load_full();
+        let (Some(addressed), true) = (Self::case_of(&loaded.hooks, router, view), is_written(view)) else {
+            return Ok(None);
         };
-        let origin = origin_of(router, case.from.jid);
-        for hook in loaded.hooks.matching(&case, || texts_of(case.action, &original)) {
+        let author = addressed.from.jid;
+        let mut relayed = Vec::new();
+        for to in relayed_to {
+            relayed.push(case_between(router, addressed.action, author, to));
+        }
+
+        let origin = origin_of(router, author);
+        let mut rewritten: Option<Stanza> = None;
+        for (hook, case) in loaded.hooks.questions(addressed, &relayed, view) {
+            let stanza = rewritten.as_ref().unwrap_or(view.stanza());
             let question = HookQuestion {
                 ip: client
                     .map(|it| it.address().ip().to_canonical())
@@ -192,20 +224,26 @@ impl Policy for Integrations {
                 ..question(&case)
             };
             let body = hook.ask(&question, origin).await.map_err(stanza_error)?;
-            if let Some(body) = body.filter(|_| case.action == Action::Message) {
-                texts::replace_body(stanza, &body);
+            if let (Some(body), Action::Message) = (body, case.action) {
+                replace_body(rewritten.get_or_insert_with(|| view.stanza().clone()), &body);
             }
         }
-        Ok(())
+        Ok(rewritten)
     }
 
-    fn check_passed_on(&self, router: &Router, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
-        let is_message = self.has_policy() && action_of(router, stanza, to) == Some(Action::Message);
-        let Some(from) = stanza.from.as_ref().filter(|_| is_message) else {
+    fn check_passed_on(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError> {
+        let Some((from, to)) = view.author().zip(view.recipient()) else {
             return Ok(());
         };
-        let (loaded, case) = (self.loaded.load(), case_between(router, Action::Message, from, to));
-        match loaded.rules.apply(&case, || texts::of(stanza), || is_written(stanza)) {
+        if !self.has_policy() || action_of(router, view, to) != Some(Action::Message) {
+            return Ok(());
+        }
+        let loaded = self.loaded.load();
+        let case = case_between(router, Action::Message, from, to);
+        match loaded
+            .rules
+            .apply(&case, || texts_of(case.action, view), || is_written(view))
+        {
             Ok(masks) if masks.is_empty() => Ok(()),
             Ok(_) => Err(stanza_error(refusal(""))),
             Err(refusal) => Err(stanza_error(refusal)),
@@ -217,7 +255,7 @@ impl Policy for Integrations {
             self.loaded.load(),
             case_between(router, Action::RoomEntry, user, occupant),
         );
-        let nickname = || Vec::from_iter(occupant.resource().map(str::to_owned));
+        let nickname = || Cow::from(Vec::from_iter(occupant.resource().map(str::to_owned)));
         loaded
             .rules
             .apply(&case, nickname, || true)
@@ -275,7 +313,8 @@ impl Screening for Integrations {
     }
 }
 
-fn action_of(router: &Router, stanza: &Stanza, to: &Jid) -> Option<Action> {
+fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action> {
+    let stanza = view.stanza();
     // A call or the offer of a file needs no message before it.
     let is_offer = |payload: &Child| match payload.name() {
         "jingle" => payload
@@ -284,7 +323,6 @@ fn action_of(router: &Router, stanza: &Stanza, to: &Jid) -> Option<Action> {
         name => name == "si",
     };
     match stanza.kind {
-        Kind::Message(MessageType::Error) => stanza.has("body", ns::CLIENT).then_some(Action::Message),
         Kind::Message(_) => Some(Action::Message),
         Kind::Presence(PresenceType::Subscribe) => Some(Action::ContactRequest),
         Kind::Presence(PresenceType::Available) if stanza.has("x", ns::MUC) => Some(Action::RoomEntry),
@@ -296,10 +334,10 @@ fn action_of(router: &Router, stanza: &Stanza, to: &Jid) -> Option<Action> {
     }
 }
 
-/// Whether somebody has caused a stanza on purpose. Typing notifications, receipts and errors are no hits of a rule, and no
-/// hook is asked about them.
-fn is_written(stanza: &Stanza) -> bool {
-    !matches!(stanza.kind, Kind::Message(_)) || is_news(stanza)
+/// Whether somebody has caused a stanza on purpose. Chat states, receipts and errors without text do not count as hits of a
+/// rule, and no hook is asked about them.
+fn is_written(view: &StanzaView<'_>) -> bool {
+    !matches!(view.stanza().kind, Kind::Message(_)) || view.is_visible()
 }
 
 fn is_host(router: &Router, address: &Jid) -> bool {
@@ -330,11 +368,11 @@ fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
 }
 
 /// The texts in which words and links are looked for.
-fn texts_of(action: Action, stanza: &Stanza) -> Vec<String> {
+fn texts_of<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [String]> {
     match action {
-        Action::Upload => Vec::from_iter(file_of(stanza).map(|file| file.name)),
-        Action::RoomEntry => Vec::from_iter(stanza.to.as_ref().and_then(Jid::resource).map(str::to_owned)),
-        _ => texts::of(stanza),
+        Action::Upload => Vec::from_iter(file_of(view.stanza()).map(|file| file.name)).into(),
+        Action::RoomEntry => Vec::from_iter(view.recipient().and_then(Jid::resource).map(str::to_owned)).into(),
+        _ => view.texts().into(),
     }
 }
 

@@ -134,6 +134,11 @@ impl<T> Table<T> {
         !self.by_action[action as usize].is_empty()
     }
 
+    /// Whether an entry matches the action and sender of a case, whatever its recipient and text.
+    pub(crate) fn has_for_sender(&self, case: &Case<'_>) -> bool {
+        !(self.by_action[case.action as usize] & self.from.matching(Some(&case.from))).is_empty()
+    }
+
     /// The entries that match, in their order, each with its position. `texts` is only called if one depends on them.
     pub(crate) fn matching<'t, F: FnOnce() -> &'t [String]>(
         &self,

@@ -98,6 +98,13 @@ pub(crate) fn parse(payload: &Element) -> Result<IqRequest, StanzaError> {
             Ok(IqRequest::ForgetMessages(before.ok_or_else(malformed)?))
         }
         "subject" => Ok(IqRequest::SetSubject(payload.own_text())),
+        "resolve" => {
+            let sender = payload.get("sender").and_then(|sender| sender.parse().ok());
+            Ok(IqRequest::Resolve {
+                sender: sender.ok_or_else(malformed)?,
+                nick: payload.get("nick").ok_or_else(malformed)?.to_owned(),
+            })
+        }
         "reload" => Ok(IqRequest::Reload),
         _ => Err(Condition::ServiceUnavailable.into()),
     }

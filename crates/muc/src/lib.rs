@@ -23,6 +23,7 @@
 //! | occupants, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
 //! | stanzas that the room writes | `notification` |
 //! | messages for members who are absent | `absent` |
+//! | final recipients, for hooks | `screening` |
 //! | messages in the log | `logged` |
 //! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
 //! | time for clients to read, and those that need too much | `reading_time`, `slow_readers` |
@@ -76,6 +77,7 @@ mod room;
 mod room_events;
 mod room_limit;
 mod room_request;
+mod screening;
 mod service;
 mod settings;
 mod shared_map;

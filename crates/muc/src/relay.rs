@@ -221,6 +221,7 @@ impl Relay {
             stanza,
             ack_guard,
             reserved,
+            screened_recipients,
         } = from;
         let number = self.cx.storage().log().next_id().raw();
         let request = Request {
@@ -230,6 +231,7 @@ impl Relay {
             },
             stanza,
             is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
+            screened_recipients,
         };
         let content = Content::Request(request.clone());
         self.waiting.push_back(Waiting {

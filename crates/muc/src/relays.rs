@@ -64,6 +64,8 @@ pub(crate) struct ClientStanza {
     pub(crate) ack_guard: Option<AckGuard>,
     /// Dropped with the stanza.
     pub(crate) reserved: Reserved,
+    /// See [`Flow::screened_recipients`].
+    pub(crate) screened_recipients: Vec<Jid>,
 }
 
 impl ClientStanza {
@@ -73,6 +75,7 @@ impl ClientStanza {
             stanza,
             ack_guard: None,
             reserved: Reserved::default(),
+            screened_recipients: Vec::new(),
         }
     }
 }
@@ -107,6 +110,7 @@ impl Relays {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
             reserved,
+            screened_recipients: flow.screened_recipients().to_vec(),
         };
         self.send(cx, shared, room, RelayEvent::Stanza(stanza));
     }

@@ -147,6 +147,11 @@ pub(crate) enum IqRequest {
     SetSubject(String),
     /// An import has changed the room in the database.
     Reload,
+    /// The service asks who would receive a private message from `sender` to this nickname.
+    Resolve {
+        sender: Jid,
+        nick: String,
+    },
 }
 
 /// Parameters of a destruction (§10.9).

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use jobs::{Done, HOUR, Job};
 use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
-use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
+use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, RoomService, RoomServiceConfig, Storage, StorageError};
 use text::StaticText;
@@ -36,6 +36,7 @@ use crate::{
     rates::Rates,
     relays::{RelayEvent, Relays},
     room::RoomResync,
+    screening,
     settings::LiveSettings,
     standing::counts_by_domain,
     unloaded,
@@ -474,6 +475,10 @@ impl Service for Rooms {
         }
         shared.relays.send_stanza(cx, shared, &room, flow, reserved);
         Ok(())
+    }
+
+    async fn final_recipients(&self, cx: &Context, stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
+        screening::final_recipients(self, cx, stanza).await
     }
 
     fn has_rooms_of(&self, domain: &str, host: &str) -> bool {

@@ -74,6 +74,9 @@ pub(crate) struct Request {
     pub(crate) stanza: Stanza,
     /// Whether the sender's node is closing its client streams, because it is shutting down or fenced.
     pub(crate) is_node_closing: bool,
+    /// See [`router::Flow::screened_recipients`].
+    #[serde(with = "jids")]
+    pub(crate) screened_recipients: Vec<Jid>,
 }
 
 /// Part of a report.

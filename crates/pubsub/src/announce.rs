@@ -277,7 +277,7 @@ fn may_reach(cx: &Context, message: &Stanza, to: &Jid) -> bool {
 }
 
 /// Sends a message that `author` has caused, unless its recipient has blocked the author. The message has the address of the
-/// node, so the block list would not stop it. Returns whether it was sent.
+/// node, so the block list would not stop it. Returns whether it was handed to the router, where rules and hooks apply.
 pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
     let is_relayed = message
         .from
@@ -291,7 +291,7 @@ pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
     {
         return false;
     }
-    cx.send(message).await;
+    cx.send_published(author, message).await;
     true
 }
 

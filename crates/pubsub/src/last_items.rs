@@ -244,8 +244,30 @@ struct DueItem {
     item: PubsubItem,
     /// Whether the payload must still be read.
     has_large_payload: bool,
-    /// Creator of the node, if the client gets the item only because an owner has subscribed it.
-    initiator: Option<Jid>,
+    cause: Cause,
+}
+
+/// Why a client gets a last item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// Its capabilities ask for a contact's node (XEP-0163 §4.2).
+    Interest,
+    /// Its user subscribed.
+    Subscription,
+    /// An owner of the node subscribed its user.
+    Unrequested,
+}
+
+/// Sends a last item through the same barriers as a live notification with this cause.
+pub(crate) async fn send_item(cx: &Context, from: &Jid, node: &Node, item: PubsubItem, cause: Cause, to: &Jid) {
+    let cx = match cause {
+        Cause::Interest => return cx.send(message(from, node, item).to(to.clone())).await,
+        Cause::Subscription => cx.without_initiator(),
+        Cause::Unrequested => cx.on_behalf_of(&node.stored.creator.parse::<Jid>().unwrap_or_else(|_| from.clone())),
+    };
+    let publisher = item.publisher.parse::<Jid>().unwrap_or_else(|_| from.clone());
+    cx.send_published(&publisher, message(from, node, item).to(to.clone()))
+        .await;
 }
 
 impl DueItem {
@@ -253,6 +275,7 @@ impl DueItem {
         WaitingNode {
             is_foreign: self.node.stored.owner != client.bare_str(),
             number: self.node.stored.number(),
+            cause: self.cause,
         }
     }
 
@@ -271,10 +294,7 @@ impl DueItem {
                 }
             }
         }
-        let on_behalf = self.initiator.map(|creator| cx.on_behalf_of(&creator));
-        let cx = on_behalf.as_ref().unwrap_or(cx);
-        cx.send(message(&self.from, &self.node, self.item).to(client.clone()))
-            .await;
+        send_item(cx, &self.from, &self.node, self.item, self.cause, client).await;
     }
 }
 
@@ -298,9 +318,13 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
         && (has_subscribed || is_interested)
         && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
     let from = sender(engine, owner.as_str())?;
-    let is_unrequested = !is_interested && options.is_some_and(|options| options.is_unrequested);
+    let cause = match options {
+        _ if is_interested => Cause::Interest,
+        Some(options) if options.is_unrequested => Cause::Unrequested,
+        _ => Cause::Subscription,
+    };
     is_due.then_some(DueItem {
-        initiator: node.stored.creator.parse().ok().filter(|_| is_unrequested),
+        cause,
         from,
         node,
         item: last.item,

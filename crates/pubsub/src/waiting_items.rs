@@ -7,11 +7,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use protocol::Stanza;
 use router::{Context, Session};
 use storage::{ItemStart, StorageError};
 
-use crate::{engine::Engine, last_items, node::Node};
+use crate::{
+    engine::Engine,
+    last_items::{self, Cause},
+    node::Node,
+};
 
 /// Maximum number of items that wait for one session.
 const ITEMS_MAX: usize = 10_000;
@@ -27,6 +30,7 @@ pub(crate) struct WaitingNode {
     pub(crate) is_foreign: bool,
     /// Number of the node.
     pub(crate) number: i64,
+    pub(crate) cause: Cause,
 }
 
 impl WaitingItems {
@@ -74,37 +78,34 @@ pub(crate) fn send_later(
             let Some((node, position)) = engine.waiting_items.next(session.generation) else {
                 return;
             };
-            match read(&engine, &cx, &session, node.number, position).await {
-                Ok(Some(message)) => cx.send(message.to(session.jid.clone())).await,
-                Ok(None) => {}
-                Err(error) => {
-                    tracing::warn!(target: "pubsub", %error, "could not read a last item for a client");
-                }
+            if let Err(error) = send(&engine, &cx, &session, node, position).await {
+                tracing::warn!(target: "pubsub", %error, "could not read a last item for a client");
             }
         }
     });
 }
 
-/// The last item of a node as a message without a recipient. `None` if it was removed meanwhile, or if there is a newer
-/// one: whoever may see that was notified of it.
-async fn read(
+/// Sends the last item of a node, unless it was removed meanwhile or there is a newer one: whoever may see that was
+/// notified of it.
+async fn send(
     engine: &Engine,
     cx: &Context,
     session: &Session,
-    node: i64,
+    waiting: WaitingNode,
     position: i64,
-) -> Result<Option<Stanza>, StorageError> {
+) -> Result<(), StorageError> {
     let (pubsub, bare) = (cx.storage().pubsub(), session.jid.bare_str());
-    let Some((stored, relation)) = pubsub.node_by_number(node, bare).await? else {
-        return Ok(None);
+    let Some((stored, relation)) = pubsub.node_by_number(waiting.number, bare).await? else {
+        return Ok(());
     };
     let node = Node::read(bare, stored, &relation);
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await?;
     let item = found.into_iter().next().filter(|item| item.ordinal <= position);
     let from = last_items::sender(engine, &node.stored.owner);
-    Ok(item
-        .zip(from)
-        .map(|(item, from)| last_items::message(&from, &node, item)))
+    if let Some((item, from)) = item.zip(from) {
+        last_items::send_item(cx, &from, &node, item, waiting.cause, &session.jid).await;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -114,7 +115,14 @@ mod tests {
     fn items(numbers: std::ops::Range<i64>) -> impl Iterator<Item = (WaitingNode, i64)> {
         numbers.map(|number| {
             let is_foreign = number % 2 == 0;
-            (WaitingNode { is_foreign, number }, 1)
+            (
+                WaitingNode {
+                    is_foreign,
+                    number,
+                    cause: Cause::Interest,
+                },
+                1,
+            )
         })
     }
 

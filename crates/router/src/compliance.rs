@@ -4,10 +4,10 @@
 use std::{collections::HashMap, hash::BuildHasher as _, sync::Arc};
 
 use parking_lot::Mutex;
-use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns};
+use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogOwner, StoredMessage};
 
-use crate::{Account, Flow, Router, Trust, message_rules::is_archive_result, message_store};
+use crate::{Account, Content, Flow, Router, StanzaView, Trust, message_store};
 
 /// Number of messages of rooms that are remembered.
 const RECENT_MAX: usize = 10_000;
@@ -23,7 +23,7 @@ impl Router {
     /// If too many messages wait for the database. A message that cannot be recorded is not sent.
     pub(crate) fn record_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         match flow.sender.and_then(|it| self.hosts().recording(it.jid.domain())) {
-            Some(host) if has_content(&flow.stanza) => self.add_record(host, flow, Trust::Trusted),
+            Some(host) if is_recorded(&flow.stanza) => self.add_record(host, flow, Trust::Trusted),
             _ => Ok(()),
         }
     }
@@ -34,21 +34,23 @@ impl Router {
         let Some((host, from)) = self.hosts().recording(domain).zip(message.from.as_ref()) else {
             return Ok(());
         };
-        let is_shown = crate::has_readable_content(message)
-            || message
-                .children
-                .iter()
-                .any(|it| matches!(it.name(), "subject" | "html"));
-        let is_requested = is_archive_result(message) || message.has("event", ns::PUBSUB_EVENT);
         // What a user sends through a room to one person names only a nickname. This record names the account.
         let is_private =
             matches!(message.kind, Kind::Message(MessageType::Chat | MessageType::Normal)) && self.is_relay(from);
-        let is_new = self.is_arrival(flow, from, domain) || is_private && is_first_hop(flow);
-        if !is_new || is_requested && !is_shown {
+        let view = StanzaView::new(message);
+        let is_wrapped = view.wrappers().next().is_some();
+        let is_new = if is_wrapped && self.is_generated(flow) {
+            // Local archives and nodes are not copied, but an item pushed on somebody who never subscribed is a message.
+            let is_unrequested = flow.initiator().is_some_and(|cause| *cause != account.jid);
+            is_unrequested && is_first_hop(flow)
+        } else {
+            self.is_arrival(flow, from, domain) || is_private && is_first_hop(flow)
+        };
+        if !is_new || view.is_notification() && view.content() == Content::Metadata {
             return Ok(());
         }
-        let is_from_room = is_private || message.kind == Kind::Message(MessageType::Groupchat);
-        if is_from_room && !self.recently_recorded.add(message, account) {
+        let is_per_device = is_private || is_wrapped || message.kind == Kind::Message(MessageType::Groupchat);
+        if is_per_device && !self.recently_recorded.add(message, account) {
             return Ok(());
         }
         self.add_record(host, flow, self.sender_of(account, message).trust)
@@ -77,7 +79,8 @@ impl Router {
     fn add_record(self: &Arc<Self>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
         let (message, id) = (&flow.stanza, self.storage().log().next_id());
         let stranger = message.from.as_ref().filter(|_| trust == Trust::RemoteStranger);
-        let sender = message.from.as_ref().map_or("", Jid::as_str);
+        let view = self.view(message);
+        let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
             stranger: stranger.map(|from| self.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, message_store::stored_bytes(message))
@@ -114,25 +117,16 @@ impl Recent {
 
 /// Whether this is the first node that handles a message, and that has content.
 fn is_first_hop(flow: &Flow<'_>) -> bool {
-    flow.hops == 0 && !flow.local_only && has_content(&flow.stanza)
+    flow.hops == 0 && !flow.local_only && is_recorded(&flow.stanza)
 }
 
-/// Whether a stanza is a message with more than typing notifications, receipts and the like.
-fn has_content(stanza: &Stanza) -> bool {
-    const NO_CONTENT: [&str; 7] = [
-        ns::CHAT_STATES,
-        ns::RECEIPTS,
-        ns::MARKERS,
-        ns::HINTS,
-        ns::STANZA_IDS,
-        ns::OCCUPANT_ID,
-        ns::DELAY,
-    ];
-    let is_content = |child: &Child| match child.ns() {
-        ns::CLIENT if child.name() == "thread" => child.text().contains(char::is_whitespace),
-        ns::CLIENT if child.name() == "error" => child.to_element().elements().any(|it| it.name == "text"),
-        ns::MUC_USER => child.to_element().elements().any(|it| it.name != "status"),
-        other => !NO_CONTENT.contains(&other) || !child.to_element().nodes.is_empty(),
-    };
-    matches!(stanza.kind, Kind::Message(_)) && stanza.children.iter().any(is_content)
+/// Whether a stanza is a message with more than chat states and receipts, or a subscription stanza with text.
+fn is_recorded(stanza: &Stanza) -> bool {
+    use PresenceType::{Subscribe, Subscribed, Unsubscribe, Unsubscribed};
+    let view = StanzaView::new(stanza);
+    match stanza.kind {
+        Kind::Message(_) => view.content() > Content::Receipt,
+        Kind::Presence(Subscribe | Subscribed | Unsubscribe | Unsubscribed) => view.is_visible(),
+        Kind::Presence(_) | Kind::Iq(_) => false,
+    }
 }

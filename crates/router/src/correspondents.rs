@@ -21,6 +21,7 @@ use crate::{
     Account, Flow, Router, Session, Trust,
     message_rules::has_readable_content,
     peers::frame::{self, Frame},
+    solicited,
 };
 
 /// Name in a [`Frame::FeatureMessage`]. Nodes of earlier versions ignore a feature that they do not know.
@@ -112,6 +113,15 @@ impl Router {
             return;
         };
         let account = &session.account;
+        if matches!(flow.stanza.kind, Kind::Iq(_))
+            && !self.services().is_local(to.domain())
+            && !account.knows(to.bare_str())
+            && !self.is_chosen(&flow.stanza, to)
+            && let Some(request) = solicited::requested_by(&flow.stanza)
+            && !account.correspondents.contains(request.as_str())
+        {
+            self.add_correspondent(account, request);
+        }
         // A private message in a local room is for one occupant. The others there stay strangers.
         let is_private = !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.is_relay(to);
         let address = if is_private { to.as_str() } else { to.bare_str() };

@@ -20,6 +20,10 @@ pub struct Flow<'a> {
     pub recipient: Option<Arc<Account>>,
     /// See [`Flow::initiator`]; only for stanzas without a `sender`.
     pub(crate) initiator: Option<Jid>,
+    /// The real author of a local PubSub notification.
+    pub(crate) publisher: Option<Jid>,
+    /// See [`Flow::screened_recipients`].
+    pub(crate) screened_recipients: Vec<Jid>,
     /// Number of the stanza on a stream with acknowledgements (XEP-0198).
     pub(crate) number: Option<StanzaNumber>,
     /// Commits that its acknowledgement waits for.
@@ -64,6 +68,8 @@ impl<'a> Flow<'a> {
             sender,
             recipient: None,
             initiator: None,
+            publisher: None,
+            screened_recipients: Vec::new(),
             number: None,
             commits_due: AtomicU32::new(0),
             is_copy: false,
@@ -90,6 +96,13 @@ impl<'a> Flow<'a> {
         self.sender
             .map(|sender| &sender.account.jid)
             .or(self.initiator.as_ref())
+    }
+
+    /// The [final recipients](crate::Service::final_recipients) for whom hooks approved the stanza. Empty if no hook
+    /// needed them.
+    #[must_use]
+    pub fn screened_recipients(&self) -> &[Jid] {
+        &self.screened_recipients
     }
 
     /// Sends another stanza after this one.

@@ -15,6 +15,8 @@
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
 //! | messages of rooms for members who are absent | `absent_members` |
 //! | contacts and strangers; senders that hit limits | `trust`, `senders` |
+//! | author, recipient and visible text, for all content barriers | `view`; requested events and results: `solicited` |
+//! | rules and hooks | `policy`; for PubSub notifications: `published` |
 //! | lower limits for young accounts and guests | `young` |
 //! | messages of strangers that are refused or held | `strangers`, `held` |
 //! | quotas of accounts that do not exist | `missing_accounts` |
@@ -86,6 +88,7 @@ mod pending_requests;
 mod policy;
 mod ports;
 mod presence;
+mod published;
 mod push;
 mod recent_recipients;
 mod recipients;
@@ -104,12 +107,14 @@ mod settings;
 mod sharing;
 mod sleep;
 mod slow_stanzas;
+mod solicited;
 mod stanza_capture;
 mod strangers;
 mod suspended;
 mod trace;
 mod trust;
 mod undeliverable;
+mod view;
 mod young;
 
 use std::sync::{
@@ -142,7 +147,7 @@ pub use inbox::{
     slow_reader,
 };
 pub use iq::UNGUESSABLE_RESOURCE;
-pub use message_events::{content_of, is_news, text_in_all_languages};
+pub use message_events::{content_of, is_news};
 pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
 pub use message_store::read_stored;
 pub use missing_accounts::MissingAccounts;
@@ -176,6 +181,7 @@ pub use trust::{Sender, Trust};
 pub use undeliverable::{
     ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
+pub use view::{Content, StanzaView, replace_body, rewrite_texts, without_error_content};
 pub use young::YoungLimits;
 
 /// Limits that this crate enforces.
@@ -184,6 +190,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &remote_strangers::REQUESTS,
     &remote_strangers::PRESENCE,
     &sender_queues::BEHIND_HOOKS,
+    &published::AWAITING_HOOKS,
     &senders::LOG_LINES,
     &admission::INBOX,
     &correspondents::REMEMBERED,
@@ -222,6 +229,7 @@ pub struct Router {
     pending_requests: PendingRequests,
     repeats: deliver::Repeats,
     recently_recorded: compliance::Recent,
+    hook_queues: published::HookQueues,
     senders: senders::Senders,
     sleep: sleep::Sleep,
     trace_buffers: trace::Buffers,
@@ -275,6 +283,7 @@ impl Router {
             pending_requests: PendingRequests::default(),
             repeats: deliver::Repeats::default(),
             recently_recorded: compliance::Recent::default(),
+            hook_queues: published::HookQueues::default(),
             senders: senders::Senders::default(),
             sleep: sleep::Sleep::default(),
             remote_strangers: remote_strangers::RemoteStrangers::default(),

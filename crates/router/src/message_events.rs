@@ -25,8 +25,7 @@ pub fn is_news(message: &Stanza) -> bool {
 }
 
 /// The texts of a message's elements with this name, in all languages, one after another.
-#[must_use]
-pub fn text_in_all_languages(message: &Stanza, name: &str) -> Option<String> {
+pub(crate) fn text_in_all_languages(message: &Stanza, name: &str) -> Option<String> {
     let texts = message
         .children
         .iter()

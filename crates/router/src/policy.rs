@@ -5,33 +5,35 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use protocol::{Jid, Kind, MessageType, Stanza, StanzaError};
 
-use crate::{Context, Flow, Router, Session, is_news};
+use crate::{Content, Context, Flow, Router, Session, StanzaView, without_error_content};
 
 /// Rules and hooks. An error is a refusal, for the sender.
 #[async_trait]
 pub trait Policy: Send + Sync {
-    /// Applies the rules to a stanza, which they may change. It never waits.
+    /// Applies the rules without waiting. Returns the stanza's replacement if they rewrite it.
     ///
     /// # Errors
     /// If a rule refuses the stanza.
-    fn apply_rules(&self, router: &Router, stanza: &mut Stanza) -> Result<(), StanzaError>;
+    fn apply_rules(&self, router: &Router, view: &StanzaView<'_>) -> Result<Option<Stanza>, StanzaError>;
 
     /// Whether a hook may have to be asked about a stanza.
-    fn has_hooks(&self, router: &Router, stanza: &Stanza) -> bool;
+    fn has_hooks(&self, router: &Router, view: &StanzaView<'_>) -> bool;
 
-    /// Asks the hooks about a stanza, which they may change. `client` has sent it, if it is of a local account.
+    /// Asks the hooks, and returns the stanza's replacement if they rewrite it. `relayed_to` are its
+    /// [final recipients](crate::Service::final_recipients) behind a room; `client` is its sender, if local.
     async fn ask_hooks(
         &self,
         router: &Router,
-        stanza: &mut Stanza,
+        view: &StanzaView<'_>,
+        relayed_to: &[Jid],
         client: Option<&Session>,
-    ) -> Result<(), StanzaError>;
+    ) -> Result<Option<Stanza>, StanzaError>;
 
-    /// Applies the rules to a stanza that a room passes on to the user `to`, whom only the room knows.
+    /// Applies the rules to a stanza that a room passes on to a user whom only the room knows.
     ///
     /// # Errors
     /// If a rule refuses it, or would change it.
-    fn check_passed_on(&self, router: &Router, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError>;
+    fn check_passed_on(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError>;
 
     /// Applies the rules for entering to a user who gets the address `occupant` in another way: by a change of the
     /// nickname, or by a post.
@@ -45,23 +47,26 @@ pub trait Policy: Send + Sync {
 }
 
 impl Router {
-    fn policy(&self) -> Option<&dyn Policy> {
+    pub(crate) fn policy(&self) -> Option<&dyn Policy> {
         self.features().ports().policy.as_deref()
     }
 
     /// Whether a stanza that enters the server may have to wait for a hook.
     pub(crate) fn may_wait_for_hooks(&self, stanza: &Stanza) -> bool {
-        self.policy().is_some_and(|policy| policy.has_hooks(self, stanza))
+        self.policy()
+            .is_some_and(|policy| policy.has_hooks(self, &StanzaView::new(stanza)))
     }
 
     /// Lets rules and hooks decide about a stanza. Returns false if it is dropped.
-    pub(crate) async fn screen(&self, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
+    pub(crate) async fn screen(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
         let Some(policy) = self.policy() else { return Ok(true) };
-        let mut outcome = policy.apply_rules(self, &mut flow.stanza);
-        if outcome.is_ok() && policy.has_hooks(self, &flow.stanza) {
-            let client = flow.sender.map(AsRef::as_ref);
+        let verdict = policy.apply_rules(self, &StanzaView::new(&flow.stanza));
+        let mut outcome = enforce(verdict, &mut flow.stanza);
+        if outcome.is_ok() && self.may_wait_for_hooks(&flow.stanza) {
+            let client = flow.sender;
             client.inspect(|client| client.continue_in_background());
-            outcome = policy.ask_hooks(self, &mut flow.stanza, client).await;
+            let verdict = Box::pin(self.consult_hooks(policy, flow)).await;
+            outcome = enforce(verdict, &mut flow.stanza);
             // A client that has resumed its stream meanwhile sends the stanza again.
             if let (Some(client), Some(number)) = (client, flow.number)
                 && !client.pending_acks.is_current(number)
@@ -78,6 +83,20 @@ impl Router {
         }
     }
 
+    async fn consult_hooks(
+        self: &Arc<Self>,
+        policy: &dyn Policy,
+        flow: &mut Flow<'_>,
+    ) -> Result<Option<Stanza>, StanzaError> {
+        let service = flow.stanza.to.as_ref().and_then(|to| self.services().find(to.domain()));
+        if let Some(service) = service {
+            flow.screened_recipients = service.final_recipients(&self.context(), &flow.stanza).await?;
+        }
+        let view = StanzaView::new(&flow.stanza);
+        let client: Option<&Session> = flow.sender.map(AsRef::as_ref);
+        policy.ask_hooks(self, &view, &flow.screened_recipients, client).await
+    }
+
     /// Routes a stanza of another server or of a component, if rules and hooks allow it. They are not asked about what
     /// the block list refuses.
     pub(crate) async fn screen_and_dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
@@ -87,15 +106,33 @@ impl Router {
         }
     }
 
-    /// A client would show an error for each typing notification. A room elsewhere would remove its occupant.
+    /// A client would show an error for each typing notification. A room elsewhere would remove its occupant, and a
+    /// PubSub service its subscriber.
     fn is_refused_silently(&self, flow: &Flow<'_>) -> bool {
         let is_for_room = || flow.stanza.to.as_ref().is_some_and(|to| self.is_relay(to));
         match flow.stanza.kind {
             Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
-            Kind::Message(_) => crate::is_transient(&flow.stanza) || !is_news(&flow.stanza) && !is_for_room(),
+            Kind::Message(_) => {
+                let view = StanzaView::new(&flow.stanza);
+                match view.content() {
+                    Content::Empty | Content::Receipt => true,
+                    Content::Metadata | Content::Data => !is_for_room(),
+                    Content::Visible => flow.sender.is_none() && view.is_notification(),
+                }
+            }
             _ => false,
         }
     }
+}
+
+/// Applies a verdict to a stanza. A refused error is still delivered, but only with its condition.
+fn enforce(verdict: Result<Option<Stanza>, StanzaError>, stanza: &mut Stanza) -> Result<(), StanzaError> {
+    match verdict {
+        Ok(None) => {}
+        Ok(Some(rewritten)) => *stanza = rewritten,
+        Err(refusal) => *stanza = without_error_content(stanza).ok_or(refusal)?,
+    }
+    Ok(())
 }
 
 /// Rules and hooks, for rooms.
@@ -106,7 +143,8 @@ impl Context {
     /// If a rule refuses the stanza.
     pub fn check_passed_on(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
         let policy = self.router.policy();
-        policy.map_or(Ok(()), |policy| policy.check_passed_on(&self.router, stanza, to))
+        let view = StanzaView::new(stanza).relayed_to(to);
+        policy.map_or(Ok(()), |policy| policy.check_passed_on(&self.router, &view))
     }
 
     /// See [`Policy::check_occupant`].

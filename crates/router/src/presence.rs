@@ -94,6 +94,9 @@ async fn handle_for_account(
         return Ok(());
     }
     router.screen_subscription(flow, account.as_ref(), to).await;
+    if let Some(account) = &account {
+        router.record_received(flow, account)?;
+    }
     match router.features().ports().handler_of(kind) {
         Some(feature) => {
             let cx = router.context();

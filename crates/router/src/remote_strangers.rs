@@ -7,9 +7,9 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use tokio::time::Instant;
 
-use crate::{Account, Flow, Router, Trust, should_store};
+use crate::{Account, Content, Flow, Router, StanzaView, Trust, should_store, solicited::is_solicited};
 
-/// Stanzas of one domain that are not stored. People who meet in a room fetch each other's avatars and keys.
+/// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
 /// Messages of one address from the reserve of its domain. The rate is so low that a few addresses cannot empty that.
 const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
@@ -33,7 +33,7 @@ pub(crate) const MESSAGES: Limit = Limit {
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "s2s_stranger_requests",
-    subject: "IQs and other stanzas that are not stored, from other servers to accounts that do not know the sender",
+    subject: "IQs, chat states and requested notifications, from other servers to accounts that do not know the sender",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
     excess: "The stanza is refused.",
@@ -111,7 +111,7 @@ impl Router {
         flow: &Flow<'_>,
         account: Option<&Account>,
     ) -> Result<bool, StanzaError> {
-        let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted;
+        let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
         let is_remote = |sender: &&Jid| is_new && !self.services().is_local(sender.domain());
         let Some(sender) = flow.stanza.from.as_ref().filter(is_remote) else {
             return Ok(true);
@@ -122,19 +122,21 @@ impl Router {
         }
         let (rates, now) = (&self.remote_strangers, Instant::now().into_std());
         let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
+        let view = StanzaView::new(&flow.stanza);
         let (limit, admitted) = match flow.stanza.kind {
             // Users ask strangers, and must get the answers.
-            Kind::Iq(IqType::Result | IqType::Error)
-            | Kind::Message(MessageType::Error)
-            | Kind::Presence(PresenceType::Error) => return Ok(true),
-            Kind::Presence(PresenceType::Available | PresenceType::Unavailable) => {
+            Kind::Iq(IqType::Result | IqType::Error) => return Ok(true),
+            Kind::Message(MessageType::Error) | Kind::Presence(PresenceType::Error) if !view.is_visible() => {
+                return Ok(true);
+            }
+            Kind::Presence(PresenceType::Available | PresenceType::Unavailable | PresenceType::Error) => {
                 let is_admitted = admit(&rates.presence);
                 if !is_admitted {
                     self.note_excess(sender, &PRESENCE);
                 }
                 return Ok(is_admitted);
             }
-            kind if kind == Kind::Presence(PresenceType::Subscribe) || should_store(&flow.stanza) => {
+            _ if counts_as_message(&view, account) => {
                 let per_hour = self.trust_settings.load().domain_messages;
                 (&MESSAGES, rates.admit_message(sender, per_hour, now))
             }
@@ -144,6 +146,16 @@ impl Router {
         self.note_excess(sender, limit);
         self.trace_flow(flow, crate::Step::RateExceeded);
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
+    }
+}
+
+/// Whether a stanza takes the recipient's attention or storage without having been requested.
+fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
+    match view.stanza().kind {
+        Kind::Message(_) if should_store(view.stanza()) => true,
+        Kind::Message(_) => view.content() >= Content::Data && !account.is_some_and(|it| is_solicited(it, view)),
+        Kind::Presence(kind) => kind == PresenceType::Subscribe || view.is_visible(),
+        Kind::Iq(_) => false,
     }
 }
 

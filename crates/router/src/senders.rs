@@ -15,9 +15,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
-use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
+use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 
-use crate::{Account, Context, Flow, Router, Service, Trust, peers::frame, strangers::has_content};
+use crate::{
+    Account, Content, Context, Flow, Router, Service, StanzaView, Trust, peers::frame, solicited::is_solicited,
+};
 pub use counts::{SenderCounts, SenderKind, Suspicion};
 use table::Table;
 
@@ -80,11 +82,10 @@ impl Router {
     /// Counts a stanza whose sender is a stranger to its recipient.
     pub(crate) fn count_for_stranger(&self, from: &Jid, stanza: &Stanza) {
         let Some(to) = &stanza.to else { return };
+        let is_message = matches!(stanza.kind, Kind::Message(_)) && StanzaView::new(stanza).content() >= Content::Data;
         self.count(from, |counts| match stanza.kind {
             Kind::Presence(PresenceType::Subscribe) => counts.add_request(to),
-            Kind::Message(MessageType::Chat | MessageType::Normal | MessageType::Headline) if has_content(stanza) => {
-                counts.add_message(to);
-            }
+            _ if is_message => counts.add_message(to),
             _ => counts.stanzas += 1,
         });
     }
@@ -99,9 +100,17 @@ impl Router {
         if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
             return;
         }
-        let author = self.author(&flow.stanza).filter(|author| !is_known(author));
-        if let Some(author) = author.filter(|author| self.trust_of_server(author).is_stranger()) {
-            self.count_for_stranger(&author, &flow.stanza);
+        let view = self.view(&flow.stanza);
+        let Some(author) = view.author().filter(|author| !is_known(author)) else {
+            return;
+        };
+        let is_requested = || {
+            let is_own_answer =
+                flow.initiator().is_none() && view.wrappers().next().is_some() && self.is_generated(flow);
+            is_own_answer || account.is_some_and(|account| is_solicited(account, &view))
+        };
+        if self.trust_of_server(author).is_stranger() && !is_requested() {
+            self.count_for_stranger(author, &flow.stanza);
         }
     }
 

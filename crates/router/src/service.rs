@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use protocol::{Condition, Jid, Kind, StanzaError, xep::disco::Item};
+use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
 use crate::{Context, Flow, Hosts, Router, deliver, expects_answer, iq, presence};
 
@@ -51,6 +51,12 @@ pub trait Service: Send + Sync + 'static {
     /// [trust](crate::Trust) it.
     fn is_relay(&self) -> bool {
         false
+    }
+
+    /// The users to whom a relay would pass this stanza individually, such as the holder of a nickname. Hooks decide on
+    /// these JIDs, which must not be revealed to the sender. An error is returned to the sender.
+    async fn final_recipients(&self, _cx: &Context, _stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
+        Ok(Vec::new())
     }
 
     /// Whether the service has its domain only as long as no other one asks for it, such as a component.

@@ -8,13 +8,26 @@ use std::sync::Arc;
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::StrangerPolicy;
 
-use crate::{Account, Flow, Router, Trust, delay::add_delay, should_store, trust::inviters};
+use crate::{
+    Account, Content, Flow, Router, Trust, delay::add_delay, should_store, solicited::is_solicited, trust::inviters,
+    without_error_content,
+};
 
 /// Treatment of a message that is not delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Treatment {
     Hold,
     Refuse,
+}
+
+/// What a stranger policy does with a message.
+enum Verdict {
+    Deliver,
+    /// An error is delivered with nothing but its condition.
+    StripError,
+    Drop,
+    /// Holds or refuses the message from this author.
+    Withhold(Treatment, Jid),
 }
 
 impl Router {
@@ -34,46 +47,77 @@ impl Router {
         }
         let policy = self.stranger_policy(account, to);
         // A stanza with hops has passed this on another node.
-        if policy == StrangerPolicy::Deliver || flow.hops > 0 || flow.stanza.kind.is_error() {
+        if policy == StrangerPolicy::Deliver || flow.hops > 0 {
             return Ok(true);
         }
-        // The user has not asked for a notification that somebody else has caused, as by subscribing the user to a node.
-        let is_screened =
-            |(account, cause): (&Arc<Account>, _)| treatment(policy, self.trust(account, cause)).is_some();
-        let is_event = flow.stanza.children.iter().any(|child| child.is_in(ns::PUBSUB_EVENT));
-        let is_unasked = is_event && account.zip(flow.initiator()).is_some_and(is_screened);
-        if is_unasked && !has_content(&flow.stanza) {
-            return Ok(false);
-        }
-        let (author, trust) = match (account, self.author(&flow.stanza)) {
-            (_, None) => return Ok(true),
-            (Some(account), Some(author)) => (author, self.sender_of(account, &flow.stanza).trust),
-            (None, Some(author)) => (author.clone(), self.trust_of_server(&author)),
-        };
-        // What a local room or pubsub service says itself is no text of a stranger.
-        let is_of_service = author.is_bare() && self.is_relay(&author);
-        if is_of_service || account.is_some_and(|account| is_invitation_of_contact(account, &flow.stanza)) {
-            return Ok(true);
-        }
-        match treatment(policy, trust) {
-            None => Ok(true),
-            Some(_) if !has_content(&flow.stanza) => Ok(flow.stanza.children.iter().any(is_requested)),
-            Some(treatment) => {
+        match self.judge_message(policy, flow, account) {
+            Verdict::Deliver => Ok(true),
+            Verdict::StripError => {
+                if let Some(error) = without_error_content(&flow.stanza) {
+                    flow.stanza = error;
+                }
+                Ok(true)
+            }
+            Verdict::Drop => Ok(false),
+            Verdict::Withhold(treatment, author) => {
                 Box::pin(self.withhold(treatment, account, &author, flow.stanza.clone())).await?;
                 Ok(false)
             }
         }
     }
 
-    /// Applies the recipient's policy to available and unavailable presence. That of a stranger keeps only its
-    /// capabilities (XEP-0115), which a call needs.
+    fn judge_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Verdict {
+        let message = &flow.stanza;
+        let view = self.view(message);
+        let Some(author) = view.author() else {
+            return Verdict::Deliver;
+        };
+        if view.wrappers().next().is_some() && self.is_generated(flow) {
+            // The user did not ask for a notification that somebody else caused, as by subscribing the user to a node.
+            return match account.zip(flow.initiator()) {
+                Some((account, cause)) if treatment(policy, self.trust(account, cause)).is_some() => Verdict::Drop,
+                _ => Verdict::Deliver,
+            };
+        }
+
+        let trust = account.map_or_else(|| self.trust_of_server(author), |it| self.sender_of(it, message).trust);
+        let Some(treatment) = treatment(policy, trust) else {
+            return Verdict::Deliver;
+        };
+        // What a local room or pubsub service says itself is no text of a stranger.
+        let is_of_service = author.is_bare() && self.is_relay(author);
+        let is_wanted = account.is_some_and(|it| is_invitation_of_contact(it, message) || is_solicited(it, &view));
+        if is_of_service || is_wanted {
+            return Verdict::Deliver;
+        }
+        if message.kind.is_error() {
+            return match self.is_generated(flow) {
+                true => Verdict::Deliver,
+                false => Verdict::StripError,
+            };
+        }
+        match view.content() {
+            // A chat state is not worth an error.
+            Content::Empty => Verdict::Drop,
+            Content::Metadata if view.is_notification() && flow.initiator().is_none() => Verdict::Deliver,
+            Content::Metadata | Content::Data | Content::Visible if view.is_notification() => Verdict::Drop,
+            Content::Receipt | Content::Metadata | Content::Data | Content::Visible => {
+                Verdict::Withhold(treatment, author.clone())
+            }
+        }
+    }
+
+    /// Applies the recipient's policy to available, unavailable and error presence. That of a stranger keeps only its
+    /// capabilities (XEP-0115), which a call needs, or its error condition.
     pub(crate) fn screen_presence(&self, presence: &mut Stanza, account: &Arc<Account>) {
         let policy = self.stranger_policy(Some(account), &account.jid);
-        let is_screened = policy != StrangerPolicy::Deliver
-            && !presence.kind.is_error()
-            && treatment(policy, self.sender_of(account, presence).trust).is_some();
+        let is_screened =
+            policy != StrangerPolicy::Deliver && treatment(policy, self.sender_of(account, presence).trust).is_some();
         if is_screened {
-            presence.children.retain(|child| child.is_in(ns::CAPS));
+            match without_error_content(presence) {
+                Some(error) => *presence = error,
+                None => presence.children.retain(|child| child.is_in(ns::CAPS)),
+            }
         }
     }
 
@@ -192,22 +236,4 @@ fn is_invitation_of_contact(account: &Account, message: &Stanza) -> bool {
 fn refused() -> StanzaError {
     let text = "the recipient takes messages only from contacts; ask to become one";
     StanzaError::with_text(Condition::PolicyViolation, text).of_type(protocol::ErrorType::Cancel)
-}
-
-/// Whether a message has something that a client may show although its user has not asked for it. A chat state alone is
-/// not worth an error.
-pub(crate) fn has_content(message: &Stanza) -> bool {
-    message.children.iter().any(|child| match child.ns() {
-        ns::CHAT_STATES | ns::STANZA_IDS | ns::DELAY | ns::HEADERS | ns::ADDRESSES => false,
-        ns::CLIENT => child.name() != "thread",
-        // It would bring the message into the archive.
-        ns::HINTS => child.name() == "store",
-        _ => !is_requested(child),
-    })
-}
-
-/// Whether the element is a notification (XEP-0060) or a result from an archive (XEP-0313). Clients ignore those that
-/// they have not asked for, and the server does not know which these are.
-fn is_requested(child: &Child) -> bool {
-    child.is_in(ns::PUBSUB_EVENT) || child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX)
 }

@@ -9,12 +9,10 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use jiff::Timestamp;
 use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
-use protocol::{
-    Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
-};
+use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::{StorageError, YoungUse};
 
-use crate::{Account, Context, Router, Session, database_timeout::within_timeout, should_store};
+use crate::{Account, Content, Context, Router, Session, StanzaView, database_timeout::within_timeout, should_store};
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
@@ -205,8 +203,11 @@ impl Router {
             return named_recipients(stanza);
         };
         let direct = match stanza.kind {
-            Kind::Message(MessageType::Error) => None,
-            Kind::Message(_) if is_automatic(stanza) && !should_store(stanza) => None,
+            Kind::Message(_)
+                if is_automatic(stanza) && !should_store(stanza) && !StanzaView::new(stanza).is_visible() =>
+            {
+                None
+            }
             // Each occupant of a room is a recipient. A domain of another server may have rooms.
             Kind::Message(_) if !self.hosts().contains(to.domain()) => Some(to.clone()),
             Kind::Message(_) | Kind::Presence(PresenceType::Available | PresenceType::Subscribe) => Some(to.to_bare()),
@@ -300,12 +301,13 @@ fn quota_of(account: &Account, limit: &Limit) -> String {
     format!("{} account {}", limit.name, account.id.get())
 }
 
-/// Whether a client sends this message by itself, as a receipt.
-fn is_automatic(message: &Stanza) -> bool {
-    const AUTOMATIC: [&str; 5] = [ns::RECEIPTS, ns::MARKERS, ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS];
-    let mut children = message.children.iter();
-    let is_automatic = |child: &Child| AUTOMATIC.contains(&child.ns()) || child.is("thread", ns::CLIENT);
-    matches!(message.kind, Kind::Message(_)) && children.all(is_automatic)
+/// Whether a client sends this message by itself, as a receipt or a bounce.
+fn is_automatic(stanza: &Stanza) -> bool {
+    match stanza.kind {
+        Kind::Message(MessageType::Error) => true,
+        Kind::Message(_) => StanzaView::new(stanza).content() <= Content::Receipt,
+        Kind::Presence(_) | Kind::Iq(_) => false,
+    }
 }
 
 /// Those whom a room or a node informs because of a stanza: invitees (XEP-0045 §7.8.2), new members (§9.3), and new

@@ -42,6 +42,7 @@ pub(crate) use slow_mode::Pauses;
 use crate::{
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Answer, RoomRequest},
+    screening,
 };
 
 /// Handles a request.
@@ -113,6 +114,7 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         IqRequest::Create { form, .. } => configuration::create(request, &form)?,
         IqRequest::ForgetMessages(before) => history::forget(request, before),
         IqRequest::SetSubject(text) => subject::set(request, &text),
+        IqRequest::Resolve { sender, nick } => return screening::resolve(request.room, &sender, &nick),
         // The task of the room ends, and the next one reads the database.
         IqRequest::Reload => {}
         // The task of the room passes these on.

@@ -21,6 +21,7 @@ use crate::{
     rates::{Traffic, Way},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
+    screening,
     standing::Standing,
     unloaded::is_join,
     wire,
@@ -33,6 +34,7 @@ impl Room {
             origin,
             stanza,
             is_node_closing,
+            screened_recipients,
         } = request;
         if is_node_closing {
             self.start_grace_period();
@@ -66,7 +68,7 @@ impl Room {
             return self.send_done(node, origin.number);
         }
         // Without an answer after a panic, the relay of the node would send the stanza to the next owner.
-        if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza)).await {
+        if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza, &screened_recipients)).await {
             self.settle().await;
             // The sender may try again at once, and must not find a room that was not created.
             self.delete_if_abandoned().await;
@@ -82,6 +84,7 @@ impl Room {
         origin: Origin,
         sender: &Jid,
         stanza: &Stanza,
+        screened_recipients: &[Jid],
     ) -> Result<(), StanzaError> {
         let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.state.address.clone());
         let (settings, is_from_service) = (shared.settings.load_full(), is_service(sender, &room));
@@ -101,6 +104,7 @@ impl Room {
             shared.rates.of_sending(&traffic).pay(&cx, sender)?;
         }
         let request = request?;
+        screening::check_recipient(&self.state, stanza, screened_recipients)?;
         let may_wait = matches!(request, Request::Message(MessageRequest::Speak)) && !self.must_read_groups;
         if !may_wait {
             self.settle().await;

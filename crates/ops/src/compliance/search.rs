@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use protocol::{Child, Element, Jid, Stanza, element::Node, ns};
+use router::StanzaView;
 use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, ServerClock, Storage, StoredMessage};
 
 use super::bare;
@@ -226,7 +227,13 @@ impl Scan {
         };
         let has_text = || {
             let stanza = Stanza::parse(&row.stanza).ok();
-            stanza.is_some_and(|it| text_of(&it, |_| true).to_lowercase().contains(&self.text))
+            stanza.is_some_and(|it| {
+                StanzaView::new(&it)
+                    .texts()
+                    .join(" ")
+                    .to_lowercase()
+                    .contains(&self.text)
+            })
         };
         has_parties && (self.text.is_empty() || has_text())
     }

@@ -1,0 +1,129 @@
+//! Applies rules and hooks to PubSub notifications, as messages from the publisher to each subscriber.
+//!
+//! PubSub notifies under a lock that all publishers share, so it must never wait for a hook. A notification that needs
+//! one joins its publisher's queue, and so does every later one while that queue exists. One task drains each queue in
+//! order, and removes it once it is empty.
+
+use std::collections::{HashMap, VecDeque};
+
+use limits::{Bound, Budget, Limit, Permit, Unit};
+use parking_lot::Mutex;
+use protocol::{Jid, Stanza};
+
+use crate::{Content, Context, Flow, StanzaView, catch_panic};
+
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+const SHARE_BYTES: usize = BYTES_MAX / 4;
+
+pub(crate) const AWAITING_HOOKS: Limit = Limit {
+    name: "hook_notifications",
+    subject: "PubSub notifications waiting for a hook",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("server", Bound::Fixed(BYTES_MAX)),
+        ("account or remote domain", Bound::Fixed(SHARE_BYTES)),
+    ],
+    excess: "The notification is dropped. The item stays published.",
+};
+
+/// Notifications waiting for hooks, by the publisher's bare JID.
+pub(crate) struct HookQueues {
+    queues: Mutex<HashMap<Jid, VecDeque<Queued>>>,
+    bytes: Budget<String>,
+}
+
+struct Queued {
+    message: Stanza,
+    initiator: Option<Jid>,
+    _permit: Permit<String>,
+}
+
+impl Context {
+    /// Sends a PubSub notification that `publisher` caused, unless a rule or hook refuses it. Never waits for a hook.
+    pub async fn send_published(&self, publisher: &Jid, message: Stanza) {
+        if let Some(message) = self.screen_published(publisher, message) {
+            self.route_published(publisher, message, self.initiator.clone()).await;
+        }
+    }
+
+    /// Returns the notification to send now; `None` if it was refused or queued.
+    fn screen_published(&self, publisher: &Jid, message: Stanza) -> Option<Stanza> {
+        let router = &self.router;
+        let is_administrator = router.hosts().contains(publisher.as_str());
+        let (Some(policy), false) = (router.policy(), is_administrator) else {
+            return Some(message);
+        };
+
+        let view = StanzaView::new(&message).written_by(publisher);
+        let rewritten = match policy.apply_rules(router, &view) {
+            Ok(rewritten) => rewritten,
+            // A rule has one direction: the subscriber still needs the publisher's keys to write the other way.
+            Err(_) if self.initiator.is_none() && view.content() <= Content::Metadata => None,
+            Err(_) => return None,
+        };
+        let message = rewritten.unwrap_or(message);
+        let has_hooks = policy.has_hooks(router, &StanzaView::new(&message).written_by(publisher));
+
+        let mut queues = router.hook_queues.queues.lock();
+        let is_draining = queues.contains_key(publisher.bare_str());
+        if !has_hooks && !is_draining {
+            return Some(message);
+        }
+        let origin = router.origin(publisher).to_owned();
+        let permit = router.hook_queues.bytes.try_take(origin, message.size()).ok()?;
+        queues.entry(publisher.to_bare()).or_default().push_back(Queued {
+            message,
+            initiator: self.initiator.clone(),
+            _permit: permit,
+        });
+        if !is_draining {
+            self.spawn(self.clone().drain_published(publisher.to_bare()));
+        }
+        None
+    }
+
+    async fn drain_published(self, publisher: Jid) {
+        let Some(policy) = self.router.policy() else { return };
+        while let Some(queued) = self.router.hook_queues.pop(&publisher) {
+            let work = async {
+                let view = StanzaView::new(&queued.message).written_by(&publisher);
+                let rewritten = policy.ask_hooks(&self.router, &view, &[], None).await?;
+                let message = rewritten.unwrap_or_else(|| queued.message.clone());
+                self.route_published(&publisher, message, queued.initiator.clone())
+                    .await;
+                Ok(())
+            };
+            if let Err(error) = catch_panic(work).await {
+                self.router.trace_refusal(&queued.message, &error);
+            }
+        }
+    }
+
+    async fn route_published(&self, publisher: &Jid, message: Stanza, initiator: Option<Jid>) {
+        let mut flow = Flow::new(message, None);
+        flow.initiator = initiator;
+        flow.publisher = Some(publisher.to_bare());
+        self.router.begin_trace(&mut flow);
+        self.router.route_flow(flow).await;
+    }
+}
+
+impl HookQueues {
+    fn pop(&self, publisher: &Jid) -> Option<Queued> {
+        let mut queues = self.queues.lock();
+        let next = queues.get_mut(publisher)?.pop_front();
+        if next.is_none() {
+            queues.remove(publisher);
+        }
+        next
+    }
+}
+
+impl Default for HookQueues {
+    fn default() -> Self {
+        Self {
+            queues: Mutex::default(),
+            bytes: Budget::new(&AWAITING_HOOKS, BYTES_MAX, SHARE_BYTES),
+        }
+    }
+}

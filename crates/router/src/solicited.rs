@@ -1,0 +1,50 @@
+//! Tells the MAM results and PubSub events that a user requested from a remote stranger apart from forged ones.
+//!
+//! A request is remembered as a correspondent whose resource names what was requested. It therefore reaches all nodes and
+//! survives a restart, without making the bare JID a contact.
+
+use protocol::{Child, IqType, Jid, Kind, Stanza, ns};
+
+use crate::{Account, StanzaView, view::is_key_or_avatar};
+
+/// The correspondent to remember for a MAM query (XEP-0313 §4) or a subscription (XEP-0060 §6.1).
+pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
+    let (Kind::Iq(IqType::Set), Some(to), Some(payload)) = (request.kind, &request.to, request.children.first()) else {
+        return None;
+    };
+    if payload.name() == "query" && payload.ns().starts_with(ns::MAM_PREFIX) {
+        return archive_key(to);
+    }
+    let pubsub = request.find("pubsub", ns::PUBSUB)?.to_element();
+    let node = pubsub.find("subscribe", ns::PUBSUB)?.get("node")?;
+    // Clients subscribe to these automatically, even at a spammer, and genuine events need no exemption.
+    if is_key_or_avatar(node) {
+        return None;
+    }
+    node_key(to, node)
+}
+
+/// Whether a message holds only events and results that the account requested from its sender.
+pub(crate) fn is_solicited(account: &Account, view: &StanzaView<'_>) -> bool {
+    let Some(from) = view.author().filter(|from| from.is_bare()) else {
+        return false;
+    };
+    let is_known = |key: Option<Jid>| key.is_some_and(|key| account.correspondents.contains(key.as_str()));
+    let is_requested = |wrapper: &Child| {
+        if !wrapper.is_in(ns::PUBSUB_EVENT) {
+            return is_known(archive_key(from));
+        }
+        let event = wrapper.to_element();
+        let mut nodes = event.elements().map(|change| change.get("node")).peekable();
+        nodes.peek().is_some() && nodes.all(|node| is_known(node.and_then(|node| node_key(from, node))))
+    };
+    view.is_notification() && view.wrappers().all(is_requested)
+}
+
+fn archive_key(archive: &Jid) -> Option<Jid> {
+    archive.with_resource("mam").ok()
+}
+
+fn node_key(service: &Jid, node: &str) -> Option<Jid> {
+    service.with_resource(&format!("pubsub:{node}")).ok()
+}

@@ -1,0 +1,168 @@
+//! The one view of a stanza that all content barriers read: rules, hooks, spam limits, stranger policies and the
+//! compliance archive.
+//!
+//! Invariant: a sender cannot hide content by adding to a stanza. The [`Content`] of a stanza is the maximum over its
+//! elements at any depth, whatever its type, and text counts as visible unless its element is known to hold machine
+//! data. Exemptions rest on what the server knows: who generated the stanza, and what the recipient requested.
+
+mod elements;
+mod rewrite;
+
+use std::{borrow::Cow, sync::OnceLock};
+
+use protocol::{Child, Jid, Kind, Stanza, ns};
+
+use crate::{Flow, Router};
+pub(crate) use elements::is_key_or_avatar;
+pub use rewrite::{replace_body, rewrite_texts, without_error_content};
+
+/// The author, recipient and visible text of a stanza. Payloads are parsed only on demand.
+#[derive(Debug)]
+pub struct StanzaView<'a> {
+    stanza: &'a Stanza,
+    author: Option<Cow<'a, Jid>>,
+    recipient: Option<&'a Jid>,
+    content: OnceLock<Content>,
+    texts: OnceLock<Vec<String>>,
+}
+
+/// What a stanza carries, in ascending order of significance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Content {
+    /// At most chat states (XEP-0085), IDs, hints or an error condition.
+    Empty,
+    /// A receipt (XEP-0184), a marker (XEP-0333), or a bare request to be stored (XEP-0334).
+    Receipt,
+    /// A PubSub event or MAM result with nothing to read, such as an OMEMO device list.
+    Metadata,
+    /// Any other payload without text, such as call signalling or an OMEMO key exchange.
+    Data,
+    /// Something that a person may see: text, a link, ciphertext, an invitation or a call.
+    Visible,
+}
+
+impl<'a> StanzaView<'a> {
+    /// Views a stanza as it is addressed.
+    #[must_use]
+    pub fn new(stanza: &'a Stanza) -> Self {
+        Self {
+            stanza,
+            author: stanza.from.as_ref().map(Cow::Borrowed),
+            recipient: stanza.to.as_ref(),
+            content: OnceLock::new(),
+            texts: OnceLock::new(),
+        }
+    }
+
+    /// Sets the real author of a stanza that a local service relays. The stanza itself does not change.
+    #[must_use]
+    pub fn written_by(mut self, author: &'a Jid) -> Self {
+        self.author = Some(Cow::Borrowed(author));
+        self
+    }
+
+    /// Sets the final recipient of a stanza that a local service relays. The stanza itself does not change.
+    #[must_use]
+    pub fn relayed_to(mut self, recipient: &'a Jid) -> Self {
+        self.recipient = Some(recipient);
+        self
+    }
+
+    /// The underlying stanza.
+    #[must_use]
+    pub fn stanza(&self) -> &'a Stanza {
+        self.stanza
+    }
+
+    /// Who wrote the stanza.
+    #[must_use]
+    pub fn author(&self) -> Option<&Jid> {
+        self.author.as_deref()
+    }
+
+    /// Who will receive the stanza.
+    #[must_use]
+    pub fn recipient(&self) -> Option<&'a Jid> {
+        self.recipient
+    }
+
+    /// The most significant content at any depth. A message with a body is classified without parsing.
+    #[must_use]
+    pub fn content(&self) -> Content {
+        *self.content.get_or_init(|| {
+            let children = &self.stanza.children;
+            if children
+                .iter()
+                .any(|child| elements::classify(child.name(), child.ns()) == Content::Visible)
+            {
+                return Content::Visible;
+            }
+            children.iter().map(content_of).max().unwrap_or(Content::Empty)
+        })
+    }
+
+    /// Whether the content is [`Content::Visible`].
+    #[must_use]
+    pub fn is_visible(&self) -> bool {
+        self.content() == Content::Visible
+    }
+
+    /// Every text and link that a client may display. Text split by markup appears both in pieces and joined.
+    #[must_use]
+    pub fn texts(&self) -> &[String] {
+        self.texts.get_or_init(|| {
+            let mut texts = Vec::new();
+            for child in &self.stanza.children {
+                let has_markup = || child.bytes().iter().filter(|byte| **byte == b'<').nth(2).is_some();
+                if child.is("body", ns::CLIENT) && !has_markup() {
+                    texts.push(child.text());
+                } else {
+                    elements::collect_texts(&child.to_element(), false, &mut texts);
+                }
+            }
+            texts
+        })
+    }
+
+    /// The stanza's PubSub events (XEP-0060 §7.1.2) and MAM results (XEP-0313 §4.2). Anybody can forge them.
+    pub(crate) fn wrappers(&self) -> impl Iterator<Item = &'a Child> + use<'a> {
+        self.stanza.children.iter().filter(|child| is_wrapper(child))
+    }
+
+    /// Whether the stanza has [wrappers](Self::wrappers), and no content outside them.
+    pub(crate) fn is_notification(&self) -> bool {
+        let mut others = self.stanza.children.iter().filter(|child| !is_wrapper(child));
+        self.wrappers().next().is_some() && others.all(|child| content_of(child) == Content::Empty)
+    }
+}
+
+impl Router {
+    /// Views a stanza on its way to an account, with the [author](Self::author) that the recipient can see. An occupant
+    /// stays a nickname, because a recipient's own settings must not become a way to unmask them.
+    pub(crate) fn view<'a>(&self, stanza: &'a Stanza) -> StanzaView<'a> {
+        StanzaView {
+            author: self.author(stanza),
+            ..StanzaView::new(stanza)
+        }
+    }
+
+    /// Whether this server composed the message, as opposed to passing on one from a user or another server.
+    pub(crate) fn is_generated(&self, flow: &Flow<'_>) -> bool {
+        let is_ours = |from: &Jid| from.is_bare() && (self.hosts().contains(from.domain()) || self.is_relay(from));
+        // Subscription stanzas from local users also come from a bare JID, without a sending session.
+        let is_message = matches!(flow.stanza.kind, Kind::Message(_));
+        flow.is_bounce
+            || is_message
+                && flow.sender.is_none()
+                && flow.held_id.is_none()
+                && flow.stanza.from.as_ref().is_some_and(is_ours)
+    }
+}
+
+fn content_of(child: &Child) -> Content {
+    elements::content_of(&child.to_element())
+}
+
+fn is_wrapper(child: &Child) -> bool {
+    child.is("event", ns::PUBSUB_EVENT) || child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX)
+}
