@@ -12,6 +12,7 @@ macro_rules! variants {
     }};
 }
 
+mod legitimate;
 mod shapes;
 mod world;
 
