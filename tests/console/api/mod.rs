@@ -2,6 +2,7 @@
 
 mod account_data;
 mod bad_input;
+mod effects;
 mod integrations;
 mod matrix;
 pub(crate) mod program;

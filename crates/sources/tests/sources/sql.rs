@@ -249,3 +249,34 @@ async fn dangerous_settings_are_refused() {
         assert_has(&checked.unwrap_err().to_string(), error);
     }
 }
+
+#[tokio::test]
+async fn sqlite_queries_cannot_write_or_attach_files() {
+    let shop = Shop::new(Kind::Sqlite).await;
+    let file = shop.database.url().strip_prefix("sqlite:").unwrap();
+    let copy = format!("{file}.copy");
+    shop.world.check("ann", SECRET, Ok("ann")).await;
+
+    for query in [
+        format!("VACUUM INTO '{copy}'"),
+        format!("SELECT 'ann';/**/vacuum/**/INTO '{copy}'"),
+        format!("ATTACH '{file}' AS other; SELECT name FROM other.users"),
+    ] {
+        let config = shop.config(&[("users_query", &query)]);
+        let report = shop.world.sources.test(&config, "sql", "", None).await;
+        assert!(!std::path::Path::new(&copy).exists(), "{query}");
+        assert_has(&problems(&report), "ATTACH, VACUUM or PRAGMA");
+    }
+}
+
+#[tokio::test]
+async fn backend_cannot_read_a_hearth_sqlite_database() {
+    let shop = Shop::new(Kind::Sqlite).await;
+    let own = testkit::databases::migrated(Kind::Sqlite).await.unwrap();
+    let _storage = storage::Storage::open(&storage::Options::new(own.url())).await.unwrap();
+    shop.world.check("ann", SECRET, Ok("ann")).await;
+
+    let config = shop.config(&[("url", own.url()), ("users_query", "SELECT localpart FROM accounts")]);
+    let report = shop.world.sources.test(&config, "sql", "", None).await;
+    assert_has(&problems(&report), "is a Hearth database");
+}
