@@ -10,15 +10,18 @@ use crate::{Authenticator, PasswordError};
 pub struct PasswordRules {
     /// New passwords with fewer characters than this are refused.
     #[property("passwords.min_length", "Minimum password length", range = 1..=100)]
+    #[effects(none)]
     #[default(8)]
     pub min_length: usize,
     /// An administrator's new password needs at least this many characters. It also must not be a refused password with
     /// digits or symbols added before or after it.
     #[property("passwords.admin_min_length", "Minimum password length for administrators", range = 8..=100)]
+    #[effects(LastingAccess)]
     #[default(12)]
     pub admin_min_length: usize,
     /// Nobody can choose these passwords, in upper or lower case. The default list contains the most common passwords.
     #[property("passwords.refused", "Refused passwords", list = PASSWORDS)]
+    #[effects(none)]
     #[default(COMMON.map(str::to_owned).into())]
     pub refused: Vec<String>,
 }

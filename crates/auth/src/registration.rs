@@ -45,6 +45,7 @@ pub(crate) const WAITING: Limit = Limit {
 
 /// Rules for accounts that people create themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct RegistrationSettings {
     /// Registrations in one hour.
     #[property(
@@ -67,6 +68,7 @@ pub struct RegistrationSettings {
     /// An administrator must approve each registered account. Accounts created with an administrator's invitation need
     /// no approval.
     #[property("registration.approval", "New accounts wait for approval")]
+    #[effects(none)]
     pub needs_approval: bool,
     /// For this many days, a newly registered account has lower limits on recipients, rooms and uploads. Changes apply
     /// to future registrations.

@@ -15,15 +15,18 @@ use crate::{RegistrationSettings, new_names};
 
 /// Settings for mechanisms, password keys, tokens and the limits on password guessing.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// People cannot register these names or lookalikes. Administrators can still create accounts with these names, or
     /// invite people to use them.
     #[property("registration.reserved_names", "Reserved names", list = NAMES)]
+    #[effects(none)]
     #[default(new_names::RESERVED.map(str::to_owned).into())]
     pub reserved_names: Vec<String>,
     /// Refuses a new account if its name looks like another on the same host (UTS #39), for example because it uses a
     /// letter from another alphabet. Administrators can make exceptions.
     #[property("accounts.refuse_lookalikes", "Refuse names that look like an existing one")]
+    #[effects(none)]
     #[default(true)]
     pub refuses_lookalikes: bool,
     /// Rules for accounts that people create themselves.
@@ -31,6 +34,7 @@ pub struct Settings {
     pub registration: RegistrationSettings,
     /// After logging in with a password, a client can get a token for later logins (XEP-0484).
     #[property("fast.enabled", "Clients can log in with a token")]
+    #[effects(none)]
     #[default(true)]
     pub fast: bool,
     /// A client that has not used its token for this long must log in with the password again.
@@ -43,16 +47,19 @@ pub struct Settings {
     pub token_rotation: Duration,
     /// PLAIN is only ever offered over TLS. Turn it off if all clients support SCRAM.
     #[property("sasl.plain", "Offer PLAIN")]
+    #[effects(none)]
     #[default(true)]
     pub plain: bool,
     /// Lets clients that do not support SHA-256 log in with SCRAM.
     #[property("sasl.scram_sha_1", "Offer SCRAM-SHA-1")]
+    #[effects(none)]
     #[default(true)]
     pub scram_sha_1: bool,
     /// These hosts offer SCRAM-SHA-1 instead of SCRAM-SHA-256. List a host while it has accounts imported with
     /// SCRAM-SHA-1 keys only, because many clients do not try a second mechanism. Set this before the first logins:
     /// clients may refuse a weaker mechanism than they used before.
     #[property("sasl.scram_sha_1_hosts", "Hosts with SCRAM-SHA-1 only", list = DOMAINS)]
+    #[effects(none)]
     pub scram_sha_1_hosts: Vec<String>,
     /// Applies to new passwords (SCRAM). More iterations make it harder to guess passwords from a stolen database, but
     /// also make each login slower.
@@ -66,41 +73,50 @@ pub struct Settings {
     pub iterations: u32,
     /// The client certificate must name the account and be signed by a certificate authority in tls.trust.
     #[property("sasl.external", "Clients can log in with a certificate")]
+    #[effects(LastingAccess, FullControl)]
     #[default(true)]
     pub external: bool,
     /// Maps client certificates that contain no XMPP address to accounts.
     #[property("sasl.certificate_accounts", "Certificate-to-account mapping", list = MAPPED)]
+    #[effects(LastingAccess, FullControl)]
     pub certificate_accounts: Vec<CertificateAccount>,
     /// Guests can log in to these hosts without an account.
     #[property("sasl.anonymous_hosts", "Hosts for guests", list = DOMAINS)]
+    #[effects(none)]
     pub anonymous_hosts: Vec<String>,
     /// When logins to this many different accounts fail from one address, the address is blocked until the time window
     /// ends. Accounts that have logged in from there before are not blocked.
     #[property(
         "lockout.failures_per_address", "Accounts with failed logins before an address is blocked", range = 1..=1_000_000
     )]
+    #[effects(LastingAccess)]
     #[default(20)]
     pub failures_per_address: u32,
     /// After this many different wrong passwords for one account from one address, further attempts from there are
     /// delayed. After ten times as many, they are blocked until the time window ends.
     #[property("lockout.failures_per_account", "Wrong passwords before logins are delayed", range = 1..=1_000_000)]
+    #[effects(LastingAccess)]
     #[default(10)]
     pub failures_per_account: u32,
     /// After many wrong passwords, login attempts for an account are delayed by up to this long. Logins from other
     /// addresses are not delayed.
     #[property("lockout.account_delay_secs", "Maximum login delay", range = 0..=30)]
+    #[effects(LastingAccess)]
     #[default(Duration::from_secs(5))]
     pub account_delay: Duration,
     /// Failed logins are counted within this time window. Blocks are lifted when it ends.
     #[property("lockout.window_secs", "Time window for failed logins", range = 60..=DAY)]
+    #[effects(LastingAccess)]
     #[default(Duration::from_hours(1))]
     pub failure_window: Duration,
     /// Failed logins never cause these networks to be blocked. Networks in connections.trusted are also exempt.
     #[property("lockout.exempt", "Networks that are never blocked", list = Network::CHECK)]
+    #[effects(LastingAccess)]
     pub exempt_addresses: Vec<Network>,
     /// These networks, such as your office network, are exempt from all per-address limits on connections, failed
     /// logins, registrations and guests. Accounts registered from them do not count as young.
     #[property("connections.trusted", "Trusted networks", list = Network::CHECK)]
+    #[effects(LastingAccess)]
     pub trusted_networks: Vec<Network>,
     /// When this many logins are waiting for password hashing, further clients are told to try again later.
     #[property("sasl.password_queue", "Logins waiting for password hashing", range = 1..=10_000)]

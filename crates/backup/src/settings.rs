@@ -12,6 +12,7 @@ use url::{Host, Url};
 
 /// Schedule and place of the backups.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct BackupSettings {
     /// Days between two automatic backups. 0: none. In a cluster, only its senior server makes them.
     #[property("backup.every_days", "Backup interval", range = 0..=365)]
@@ -23,6 +24,7 @@ pub struct BackupSettings {
     /// Directory for backups. Empty: the folder backups in the data directory. The user of the server must be
     /// able to write there. In a cluster, all servers should share it.
     #[property("backup.directory", "Backup directory", text = DIRECTORY)]
+    #[effects(LastingAccess, FullControl)]
     pub directory: Option<PathBuf>,
     /// Number of automatic backups to keep. Older ones are deleted. Those that administrators have started are counted
     /// separately.
@@ -31,6 +33,7 @@ pub struct BackupSettings {
     pub keep: usize,
     /// Whether backups contain the uploaded files.
     #[property("backup.files", "Include uploaded files in backups")]
+    #[effects(none)]
     #[default(true)]
     pub with_files: bool,
     /// A bucket in place of the directory.
@@ -40,6 +43,7 @@ pub struct BackupSettings {
 
 /// A bucket for backups, on a server with the protocol of Amazon S3.
 #[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 pub struct BucketSettings {
     /// Bucket for backups, in place of the directory. It must exist. Whoever can read it can read all messages, and
     /// imitate this server. Empty: backups go to the directory.

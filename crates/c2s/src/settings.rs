@@ -14,13 +14,16 @@ const SKIPPED_BYTES: usize = 16 << 20;
 
 /// Rules and limits of client streams. Changes apply to new connections.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Lets people create their own account without an invitation (XEP-0077).
     #[property("registration.enabled", "Anybody can register an account")]
+    #[effects(none)]
     pub is_registration_open: bool,
     /// Lets people use an invitation link to register directly in their app (XEP-0445). Registering on the invitation's
     /// web page always works.
     #[property("registration.by_invitation", "Apps can register an account with an invitation")]
+    #[effects(none)]
     #[default(true)]
     pub accepts_invitations: bool,
     /// The registration form must be submitted within this time.
@@ -39,11 +42,13 @@ pub struct Settings {
     pub conflict_policy: ConflictPolicy,
     /// Clients must encrypt the connection before they can do anything else.
     #[property("c2s.tls_required", "Require encryption")]
+    #[effects(RevealsContent, LastingAccess)]
     #[default(true)]
     pub is_tls_required: bool,
     /// Restricts logins to these networks, such as your company network. Leave empty to allow all networks. Open
     /// sessions are not affected.
     #[property("c2s.allowed", "Networks from which users can log in", list = Network::CHECK)]
+    #[effects(LastingAccess)]
     pub allowed: Vec<Network>,
     /// Counted across all addresses. Each client that has not logged in uses up to 40 KB. At the limit, a new client
     /// replaces one from the address with the most such clients.

@@ -5,10 +5,12 @@ use setting::{DAY, Properties};
 
 /// Cluster settings. They are system properties, the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Set this once for all servers that share the database. Clustering requires PostgreSQL or MariaDB. Replaces
     /// Openfire's clustering.enabled, which had to be set on each server.
     #[property("cluster.enabled", "Servers with this database form a cluster")]
+    #[effects(none)]
     pub is_enabled: bool,
     /// Discovery of other nodes.
     #[properties]
@@ -34,6 +36,7 @@ pub struct Settings {
     /// If a server refuses a connection, the others take over without waiting for its timeout. Turn this off if a
     /// firewall refuses connections on behalf of hosts that do not answer.
     #[property("cluster.trust_refused", "Treat a refused connection as a server failure", restart)]
+    #[effects(none)]
     #[default(true)]
     pub trust_refused: bool,
     /// The cluster keeps working for up to this long when none of its servers can reach the database.
@@ -48,6 +51,7 @@ pub struct Settings {
     /// A cut-off server skips the rest of its grace period as soon as it knows that the cluster is continuing without
     /// it and that it cannot rejoin.
     #[property("cluster.send_clients_away", "An excluded server sends its clients away immediately")]
+    #[effects(none)]
     #[default(true)]
     pub sends_clients_away: bool,
 }

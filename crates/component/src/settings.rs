@@ -13,21 +13,26 @@ pub type LiveSettings = setting::Live<Settings>;
 
 /// Maximum length of a secret.
 const SECRET_BYTES_MAX: usize = 200;
+/// The command that maintains secrets and privileges.
+const COMMAND: &str = "hearth component";
 
 /// Components that may connect, and their limits.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
     /// Only these components may connect (XEP-0114), each with its own secret. To generate a secret, use the Components
     /// page or hearth component add.
-    #[property("components.secrets", "Components and their secrets", list = COMPONENTS)]
+    #[property("components.secrets", "Components and their secrets", list = COMPONENTS, managed_by = COMMAND)]
+    #[effects(LastingAccess)]
     pub components: Vec<ComponentSecret>,
     /// Enter the domain of each component that guests may use.
     #[property("components.for_guests", "Components that guests can write to", list = router::DOMAINS)]
+    #[effects(none)]
     pub for_guests: Vec<String>,
     /// Lets components act on behalf of users (XEP-0356). The privileges are gateway, roster, roster-get, message,
     /// presence, upload, iq:NAMESPACE and iq-get:NAMESPACE. They apply to the component's parent host, unless
     /// host:DOMAIN or host:* names other hosts.
-    #[property("components.privileges", "Component privileges", list = PRIVILEGES)]
+    #[property("components.privileges", "Component privileges", list = PRIVILEGES, managed_by = COMMAND)]
+    #[effects(RevealsContent, LastingAccess)]
     pub privileges: Vec<Privileges>,
     /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
     #[default(Duration::from_secs(5))]

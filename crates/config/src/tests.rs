@@ -61,6 +61,9 @@ fn properties() -> Catalogue {
                 kind,
                 applies: Applies::Live,
                 has_lines: false,
+                effects: &[],
+                managed_by: None,
+                sent_to: &[],
             },
             default,
         );

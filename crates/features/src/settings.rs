@@ -77,6 +77,7 @@ impl Settings {
 
 /// Limits of rosters.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct RosterSettings {
     /// Applies to each account's contact list (roster).
     #[property("roster.max_items", "Maximum number of contacts", range = 1..=100_000)]
@@ -145,11 +146,13 @@ impl Choice for OfflinePolicy {
 
 /// Settings of offline messages.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct OfflineSettings {
     /// Messages that no session accepts are stored up to the account's limit. Beyond that, they are returned
     /// (store-or-bounce) or discarded (store-or-drop). The value always ignores the limit; bounce and drop store
     /// nothing.
     #[property("offline.policy", "Messages for users who are offline")]
+    #[effects(none)]
     pub policy: OfflinePolicy,
     /// Counts offline messages and messages that clients have not acknowledged. One sender can use half of this limit,
     /// strangers from other servers a quarter, and strangers from a single domain one twentieth.
@@ -166,14 +169,17 @@ pub struct OfflineSettings {
 
 /// Settings of archives.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct ArchiveSettings {
     /// Lets users see the same conversations on all their devices (XEP-0313).
     #[property("archive.enabled", "Archive the messages of users")]
+    #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
     /// Applies to users who have not chosen what to archive: all messages (always), none (never), or only messages with
     /// contacts (roster).
     #[property("archive.default", "Messages archived by default")]
+    #[effects(none)]
     pub default: ArchiveRule,
     /// Limits of archives without limits of their own.
     #[property(
@@ -223,6 +229,7 @@ pub struct ArchiveSettings {
     /// The full-text index takes about as much space as the messages themselves. Encrypted messages cannot be searched
     /// (XEP-0431).
     #[property("archive.full_text", "Users can search their archives for words")]
+    #[effects(none)]
     pub has_full_text: bool,
 }
 
@@ -231,6 +238,7 @@ pub struct ArchiveSettings {
 pub struct MulticastSettings {
     /// Clients can address one message to several recipients (XEP-0033). 0: turns this off.
     #[property("multicast.max_recipients", "Maximum number of recipients of a message", range = 0..=1000)]
+    #[effects(none)]
     #[default(50)]
     pub max_recipients: usize,
 }
@@ -261,14 +269,17 @@ pub struct PushSettings {
     /// The app's provider can read this text (XEP-0357). Some iOS apps show a notification right away only if it
     /// contains text. The value placeholder sends "New message".
     #[property("push.message_text", "Text in push notifications")]
+    #[effects(RevealsContent)]
     pub message_text: PushText,
     /// Adds the sender's address to each push notification.
     #[property("push.sender", "Show the sender in push notifications")]
+    #[effects(RevealsMetadata)]
     pub has_sender: bool,
 }
 
 /// Limits of block lists.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct BlockingSettings {
     /// Applies to each account's own block list (XEP-0191).
     #[property("blocking.max_items", "Maximum number of blocked addresses", range = 1..=100_000)]
@@ -302,9 +313,11 @@ impl Choice for VcardAudience {
 pub struct VcardSettings {
     /// If everybody can see vCards, strangers can find out that an account with a vCard exists.
     #[property("vcard.audience", "Who can see vCards")]
+    #[effects(none)]
     pub audience: VcardAudience,
     /// Includes the photo (XEP-0054).
     #[property("vcard.max_bytes", "Maximum size of a vCard", range = 1024..=1_048_576)]
+    #[effects(none)]
     #[default(192 * 1024)]
     pub max_bytes: usize,
 }
@@ -314,6 +327,7 @@ pub struct VcardSettings {
 pub struct SearchSettings {
     /// The search covers account names and the names in vCards (XEP-0055).
     #[property("search.enabled", "Users can find each other by name")]
+    #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
 }
@@ -323,6 +337,7 @@ pub struct SearchSettings {
 pub struct PrivateSettings {
     /// Counts all private XML that clients store for one account (XEP-0049).
     #[property("private.max_bytes", "Maximum size of private data", range = 1024..=16_777_216)]
+    #[effects(none)]
     #[default(512 * 1024)]
     pub max_bytes: usize,
 }
@@ -332,6 +347,7 @@ pub struct PrivateSettings {
 pub struct VersionSettings {
     /// When off, the server reports only its name (XEP-0092).
     #[property("version.shown", "Report the version of this server")]
+    #[effects(none)]
     #[default(true)]
     pub is_shown: bool,
 }
@@ -341,24 +357,31 @@ pub struct VersionSettings {
 pub struct ContactSettings {
     /// Where users can get help. Published to clients and other servers (XEP-0157).
     #[property("contacts.support", "Support contacts", list = URIS)]
+    #[effects(none)]
     pub support: Vec<String>,
     /// How to reach the people who run this server (XEP-0157).
     #[property("contacts.admin", "Administrator contacts", list = URIS)]
+    #[effects(none)]
     pub admin: Vec<String>,
     /// Where to report spam and other abuse (XEP-0157).
     #[property("contacts.abuse", "Contacts for abuse reports", list = URIS)]
+    #[effects(none)]
     pub abuse: Vec<String>,
     /// Where to report vulnerabilities (XEP-0157).
     #[property("contacts.security", "Contacts for security reports", list = URIS)]
+    #[effects(none)]
     pub security: Vec<String>,
     /// Where to send comments and suggestions about this server (XEP-0157).
     #[property("contacts.feedback", "Contacts for feedback", list = URIS)]
+    #[effects(none)]
     pub feedback: Vec<String>,
     /// Where to send business enquiries (XEP-0157).
     #[property("contacts.sales", "Contacts for sales", list = URIS)]
+    #[effects(none)]
     pub sales: Vec<String>,
     /// Where users can check whether this server is up (XEP-0157).
     #[property("contacts.status", "Status pages", list = URIS)]
+    #[effects(none)]
     pub status: Vec<String>,
 }
 
@@ -368,13 +391,16 @@ pub struct ExternalServiceSettings {
     /// Clients use these servers for calls (XEP-0215). Example: "turn:turn.example.org". Only users of this server can
     /// see the list.
     #[property("external_services.servers", "STUN and TURN servers", list = CALL_SERVERS)]
+    #[effects(RevealsMetadata, LastingAccess)]
     pub servers: Vec<ExternalService>,
     /// Must match the secret on the TURN servers (static-auth-secret in coturn). Leave empty if they need no
     /// credentials.
     #[property("external_services.secret", "TURN shared secret", text = SHORT)]
+    #[effects(LastingAccess)]
     pub secret: Option<String>,
     /// How long a client can use the TURN credentials it was given.
     #[property("external_services.credentials_secs", "Credentials are valid for", range = 60..=7 * DAY)]
+    #[effects(none)]
     #[default(Duration::from_secs(86_400))]
     pub credentials_lifetime: Duration,
 }
@@ -385,6 +411,7 @@ pub struct OutageStatusSettings {
     /// Addresses of JSON files that tell clients about an outage when they cannot connect (XEP-0455). Keep these files
     /// on another machine.
     #[property("outage_status.files", "Outage status files", list = WEB_ADDRESSES)]
+    #[effects(none)]
     pub files: Vec<String>,
 }
 
@@ -393,6 +420,7 @@ pub struct OutageStatusSettings {
 pub struct DeviceSettings {
     /// Applies to each account's device list (XEP-0494). 0: devices are not stored, and there is no list.
     #[property("devices.keep_days", "Unused devices are removed after", range = 0..=3650)]
+    #[effects(none)]
     #[default(180)]
     pub keep_days: u32,
 }
@@ -402,9 +430,11 @@ pub struct DeviceSettings {
 pub struct GreetingSettings {
     /// Sent to new users the first time they come online.
     #[property("greetings.welcome_message", "Welcome message", text = MESSAGE, lines)]
+    #[effects(none)]
     pub welcome_message: String,
     /// Each user gets this message once: right away if they are online, otherwise when they next come online.
     #[property("greetings.message_of_the_day", "Message of the day", text = MESSAGE, lines)]
+    #[effects(none)]
     pub message_of_the_day: String,
 }
 
@@ -413,10 +443,12 @@ pub struct GreetingSettings {
 pub struct RegistrationSettings {
     /// Lets users delete their account from a chat app (XEP-0077).
     #[property("registration.account_removal", "Users can delete their own account")]
+    #[effects(none)]
     #[default(true)]
     pub account_removal: bool,
     /// Lets users set a new password themselves, for example in a chat app (XEP-0077).
     #[property("registration.password_change", "Users can change their password")]
+    #[effects(none)]
     #[default(true)]
     pub password_change: bool,
 }

@@ -7,9 +7,11 @@ use storage::FileQuota;
 
 /// Limits and store for uploaded files. Changes apply to new uploads.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Most apps need file uploads to send pictures (XEP-0363).
     #[property("files.enabled", "Users can share files")]
+    #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
     /// Larger files cannot be uploaded.
@@ -19,6 +21,7 @@ pub struct Settings {
     pub max_bytes: u64,
     /// Leave empty to allow all types. Encrypted files have the type application/octet-stream.
     #[property("files.types", "Allowed types of files", list = TYPES)]
+    #[effects(none)]
     pub types: Vec<String>,
     /// Counted from the upload. A change applies only to new files.
     #[property("files.keep_days", "Files are deleted after", range = 1..=36_500)]
@@ -41,6 +44,7 @@ pub struct Settings {
     /// S3 (s3) works with any server compatible with Amazon S3. Automatic (auto) uses the folder with SQLite, and the
     /// database otherwise.
     #[property("files.store", "Where files are stored")]
+    #[effects(RevealsContent, LastingAccess, Outbound)]
     pub store: StoreChoice,
     /// Server with the protocol of S3, for [`StoreChoice::S3`].
     #[properties]
@@ -73,6 +77,7 @@ impl Choice for StoreChoice {
 
 /// A bucket on a server with the protocol of Amazon S3.
 #[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(RevealsContent, LastingAccess, Outbound)]
 pub struct S3Settings {
     /// Only used when files are stored in S3. Leave empty for Amazon S3.
     #[property("files.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]

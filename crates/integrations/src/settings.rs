@@ -30,6 +30,7 @@ pub(crate) const STORED: Limit = Limit {
 
 /// How long events are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// During this time, events wait for webhooks and feeds and can be sent again.
     #[property("events.keep_days", "Events are kept for", range = 1..=365)]

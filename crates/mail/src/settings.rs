@@ -5,8 +5,12 @@ use std::fmt;
 use lettre::Address;
 use setting::{Check, Choice, Properties, SHORT, StaticText};
 
+/// Properties that decide who receives the password.
+const SERVER_ADDRESS: &[&str] = &["mail.server", "mail.port"];
+
 /// Settings of outgoing mail.
 #[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 pub struct Settings {
     /// Name or IP address of the server for outgoing mail (SMTP). Empty: no mail is sent.
     #[property("mail.server", "Mail server", text = SHORT)]
@@ -22,13 +26,14 @@ pub struct Settings {
     #[property("mail.user", "User name at the mail server", text = LINE)]
     pub user: String,
     /// Only needed if the mail server requires a login.
-    #[property("mail.password", "Password at the mail server", text = LINE)]
+    #[property("mail.password", "Password at the mail server", text = LINE, sent_to = SERVER_ADDRESS)]
     pub password: String,
     /// The From address of mail that this server sends, such as chat@example.org.
     #[property("mail.sender", "Sender address", text = SENDER)]
     pub sender: String,
     /// These addresses are notified of each new serious warning, such as a failed server or backup.
     #[property("mail.warn", "Mail addresses for serious warnings", list = ADDRESSES)]
+    #[effects(LastingAccess, Outbound)]
     pub warn: Vec<String>,
 }
 

@@ -14,16 +14,20 @@ pub type LiveSettings = setting::Live<Settings>;
 
 /// Settings of the room service.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Choose everybody (including users of other domains), users of this server, or only its administrators.
     #[property("muc.creation", "Who can create rooms")]
+    #[effects(none)]
     pub creation: Creation,
     /// These accounts, and the users of these domains, can create rooms even if muc.creation does not allow it.
     #[property("muc.creators", "Others who can create rooms", list = CREATORS)]
+    #[effects(none)]
     pub creators: Vec<String>,
     /// With "conference", the rooms of the host example.org are at conference.example.org. Leave empty to turn chat
     /// rooms off.
     #[property("muc.subdomain", "Subdomain for rooms", text = SUBDOMAIN)]
+    #[effects(none)]
     #[default("conference".to_owned())]
     pub subdomain: String,
     /// Deleted rooms do not count. Server administrators have no limit.
@@ -86,32 +90,41 @@ pub struct Settings {
 pub struct RoomDefaults {
     /// A room's owner can change this and the other defaults for new rooms.
     #[property("muc.default_public", "New rooms are in the public list")]
+    #[effects(none)]
     #[default(true)]
     pub is_public: bool,
     /// When off, a new room is deleted once the last occupant leaves.
     #[property("muc.default_persistent", "New rooms stay when everybody has left")]
+    #[effects(none)]
     pub is_persistent: bool,
     /// People must be made members before they can enter.
     #[property("muc.default_members_only", "New rooms are for members only")]
+    #[effects(none)]
     pub is_members_only: bool,
     /// Only matters in members-only rooms.
     #[property("muc.default_invites", "Members can invite others to new rooms")]
+    #[effects(none)]
     pub members_may_invite: bool,
     /// Only people with voice can speak. Moderators grant voice.
     #[property("muc.default_moderated", "New rooms are moderated")]
+    #[effects(none)]
     pub is_moderated: bool,
     /// Applies to everybody with voice, not to visitors.
     #[property("muc.default_subject_changes", "Everybody can change the subject of new rooms")]
+    #[effects(none)]
     pub participants_may_change_subject: bool,
     /// When off, only moderators see the real addresses of occupants.
     #[property("muc.default_addresses", "Everybody sees real addresses in new rooms")]
+    #[effects(none)]
     pub shows_addresses: bool,
     /// Lets people read earlier messages later on.
     #[property("muc.default_archived", "Archive the messages of new rooms")]
+    #[effects(none)]
     #[default(true)]
     pub is_archived: bool,
     /// How many earlier messages people receive when they enter.
     #[property("muc.default_history", "Recent messages shown in new rooms", range = 0..=200)]
+    #[effects(none)]
     #[default(25)]
     pub history_max: u32,
 }

@@ -19,10 +19,12 @@ pub(crate) fn declare(table: &mut impl Table) {
 pub struct KeepSettings {
     /// Older records of administrators' actions are deleted.
     #[property("audit.keep_days", "The audit log is kept for", range = 1..=36_500)]
+    #[effects(LastingAccess)]
     #[default(365)]
     pub audit_days: u32,
     /// Changes to system properties can be undone as long as they are in the history.
     #[property("properties.history_keep_days", "The history of settings is kept for", range = 1..=36_500)]
+    #[effects(none)]
     #[default(365)]
     pub history_days: u32,
 }
@@ -294,6 +296,7 @@ impl Operation for ListAuditLog {
     const NAME: &str = "audit.list";
     const ROUTE: Route = Route::get("/audit");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = AuditPage;
 
     async fn run(self, cx: Call<'_>) -> Result<AuditPage, OpsError> {

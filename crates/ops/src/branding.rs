@@ -37,14 +37,17 @@ pub struct BrandingSettings {
     /// Shown on the chat page, on invitations and on the page for users. Empty: the domain. A further line such as
     /// example.org=Example applies to one host.
     #[property("branding.name", "Name of your service", text = NAMES, lines)]
+    #[effects(none)]
     pub name: String,
     /// Colour of buttons and links on the pages for users, such as #0b57d0. It is made darker or lighter where text
     /// would be hard to read. A further line such as example.org=#0b57d0 applies to one host.
     #[property("branding.color", "Accent colour", text = COLOURS, lines)]
+    #[effects(none)]
     pub colour: String,
     /// File with a square picture (SVG, PNG or WebP), at the same place on every server. A further line such as
     /// example.org=/etc/hearth/logo.svg applies to one host.
     #[property("branding.logo", "Logo", text = LOGOS, lines)]
+    #[effects(none)]
     pub logo: String,
 }
 

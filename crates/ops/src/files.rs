@@ -58,6 +58,7 @@ impl Operation for ListFiles {
     const NAME: &str = "file.list";
     const ROUTE: Route = Route::get("/files");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = FilePage;
 
     async fn run(self, cx: Call<'_>) -> Result<FilePage, OpsError> {
@@ -113,6 +114,7 @@ impl Operation for DeleteFile {
     const NAME: &str = "file.delete";
     const ROUTE: Route = Route::delete("/files/{id}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

@@ -35,6 +35,7 @@ pub struct ListDomains;
 impl Operation for ListDomains {
     const NAME: &str = "host.domains";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
@@ -72,6 +73,7 @@ impl Operation for ListHosts {
     const NAME: &str = "host.list";
     const ROUTE: Route = Route::get("/hosts");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = HostList;
 
     async fn run(self, cx: Call<'_>) -> Result<HostList, OpsError> {
@@ -113,6 +115,7 @@ impl Operation for AddHost {
         .body("NewHost")
         .success(Success::Created("/hosts"));
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Host;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -152,6 +155,7 @@ impl Operation for DisableHost {
     const NAME: &str = "host.disable";
     const ROUTE: Route = Route::put("/hosts/{host}/disabled");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -181,6 +185,7 @@ impl Operation for EnableHost {
     const NAME: &str = "host.enable";
     const ROUTE: Route = Route::delete("/hosts/{host}/disabled");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -225,6 +230,7 @@ impl Operation for DeleteHost {
     const NAME: &str = "host.delete";
     const ROUTE: Route = Route::delete("/hosts/{host}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeletedHost;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -312,6 +318,7 @@ impl Operation for ShowStatistics {
     const NAME: &str = "host.statistics";
     const ROUTE: Route = Route::get("/hosts/{host}/statistics");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = HostStatistics;
 
     async fn run(self, cx: Call<'_>) -> Result<HostStatistics, OpsError> {
@@ -362,6 +369,7 @@ impl Operation for ShowHostArchiveLimits {
     const NAME: &str = "host.archive.show";
     const ROUTE: Route = Route::get("/hosts/{host}/archive");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = ArchiveLimits;
 
     async fn run(self, cx: Call<'_>) -> Result<ArchiveLimits, OpsError> {
@@ -383,6 +391,7 @@ impl Operation for SetHostArchiveLimits {
     const NAME: &str = "host.archive.limits";
     const ROUTE: Route = Route::put("/hosts/{host}/archive").body("ArchiveLimits");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -410,6 +419,7 @@ impl Operation for ShowHostStrangerPolicy {
     const NAME: &str = "host.strangers.show";
     const ROUTE: Route = Route::get("/hosts/{host}/strangers");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = PolicyName;
 
     async fn run(self, cx: Call<'_>) -> Result<PolicyName, OpsError> {
@@ -433,6 +443,7 @@ impl Operation for SetHostStrangerPolicy {
     const NAME: &str = "host.strangers";
     const ROUTE: Route = Route::put("/hosts/{host}/strangers").body("StrangerPolicy");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

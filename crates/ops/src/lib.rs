@@ -57,7 +57,7 @@ pub use operation::{
     csv_line, cut_page, one_line, or_dash, parse_time, time, time_text, timestamp, yes_or_no,
 };
 pub use services::Services;
-pub use setting;
+pub use setting::{self, Effect};
 pub use storage::{
     COUNTED_ROWS_MAX, Health, Known, OriginKind, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
     StrangerPolicy, TableUsage,

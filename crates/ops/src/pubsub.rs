@@ -67,6 +67,7 @@ impl Operation for ListPubsubNodes {
     const NAME: &str = "published.list";
     const ROUTE: Route = Route::get("/published/{owner}");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = PublishedPage;
 
     async fn run(self, cx: Call<'_>) -> Result<PublishedPage, OpsError> {
@@ -144,6 +145,7 @@ impl Operation for ListSubscribers {
     const NAME: &str = "published.people";
     const ROUTE: Route = Route::get("/published/{owner}/{node}/people");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Subscribers;
 
     async fn run(self, cx: Call<'_>) -> Result<Subscribers, OpsError> {
@@ -218,6 +220,7 @@ impl Operation for ListPubsubItems {
     const NAME: &str = "published.items";
     const ROUTE: Route = Route::get("/published/{owner}/{node}/items");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = PublishedItemPage;
 
     async fn run(self, cx: Call<'_>) -> Result<PublishedItemPage, OpsError> {
@@ -271,6 +274,7 @@ impl Operation for DeletePubsubItem {
     const NAME: &str = "published.item.delete";
     const ROUTE: Route = Route::delete("/published/{owner}/{node}/items/{item}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -321,6 +325,7 @@ impl Operation for ExportPubsubNode {
     const NAME: &str = "published.export";
     const ROUTE: Route = Route::get("/published/{owner}/{node}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = PublishedItems;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -358,6 +363,7 @@ impl Operation for DeletePubsubNode {
     const NAME: &str = "published.delete";
     const ROUTE: Route = Route::delete("/published/{owner}/{node}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -9,12 +9,14 @@ pub struct Settings {
     /// Host name or IP address at which clients reach the proxy (XEP-0065). Empty: the domain of their host. In a
     /// cluster, each server needs its own address. To turn the proxy on, set proxy65.listen.
     #[property("proxy65.address", "File transfer proxy address", text = PROXY)]
+    #[effects(RevealsContent, LastingAccess)]
     pub address: String,
     /// Bytes per second of one file.
     #[property(
         "proxy65.bytes_per_second", "Maximum file transfer speed", part = amount, range = 0..=1_073_741_824,
         description = "Bytes per second for each file that passes through the proxy. 0 means no limit."
     )]
+    #[effects(none)]
     #[default(Rate::per_second(0, 1 << 20))]
     pub rate: Rate,
 }

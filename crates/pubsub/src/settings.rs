@@ -4,10 +4,12 @@ use setting::{Check, Properties, StaticText};
 
 /// Limits of nodes, and the name of the services.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Users publish here for everyone (XEP-0060). For example, pubsub gives the host example.org the service
     /// pubsub.example.org. Empty: the service is off.
     #[property("pubsub.service", "Subdomain of the service", text = SUBDOMAIN)]
+    #[effects(none)]
     #[default("pubsub".to_owned())]
     pub service: String,
     /// An account can create this many personal nodes, and the same number on the service.

@@ -7,6 +7,7 @@ use crate::{Router, TraceSettings};
 
 /// Limits of sessions and accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct Settings {
     /// Trust.
     #[properties]
@@ -14,6 +15,7 @@ pub struct Settings {
     /// These domains and their subdomains are blocked in addition to the entries on the block list. Intended for
     /// configuration files. Otherwise, use the Block list page or hearth blocklist.
     #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
+    #[effects(none)]
     pub blocked_domains: Vec<Jid>,
     /// At this limit, a new login replaces the session that has been disconnected the longest.
     #[property("sessions.max_per_account", "Maximum sessions per account", range = 1..=100, restart)]
@@ -49,18 +51,22 @@ pub struct TrustSettings {
     /// Addresses and domains that are never treated as strangers, such as bots or a partner's server. Subdomains are
     /// not included.
     #[property("trust.senders", "Trusted senders", list = SENDERS)]
+    #[effects(none)]
     pub senders: Vec<Jid>,
     /// Applies to requests (IQs) such as calls and file transfers. The default (usual) allows contacts, users of the
     /// same host, and others who cannot have guessed the client's address.
     #[property("trust.iq_senders", "Calls and other requests reach a client from")]
+    #[effects(none)]
     pub iq_senders: IqSenders,
     /// For example, bots. Their clients receive requests (IQs) from anyone, so anyone can find out whether they are
     /// online.
     #[property("trust.iq_recipients", "Accounts and hosts that get requests from everybody", list = SENDERS)]
+    #[effects(none)]
     pub iq_recipients: Vec<Jid>,
     /// Messages and contact requests that another domain and its subdomains may send in one hour to users who do not
     /// know the sender. Half of them may come at once. 0 means no limit.
     #[property("s2s.stranger_messages", "Messages to strangers per domain and hour", range = 0..=10_000_000)]
+    #[effects(none)]
     #[default(5_000)]
     pub domain_messages: u32,
 }

@@ -17,37 +17,46 @@ pub type LiveSettings = setting::Live<Settings>;
 /// Rules and limits of connections with other servers.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a property")]
+#[effects(none)]
 pub struct Settings {
     /// The servers of other domains must also be able to connect to this server: see s2s.listen in the configuration
     /// file.
     #[property("s2s.enabled", "Users can talk to people at other domains")]
+    #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
     /// Users can talk only to these domains and their subdomains. Empty: all domains are allowed.
     #[property("s2s.allowed", "Only these domains", list = router::DOMAINS)]
+    #[effects(none)]
     pub allowed: Vec<DomainName>,
     /// Servers of other domains that do not use TLS are refused.
     #[property("s2s.tls_required", "Require encryption with other domains")]
+    #[effects(RevealsContent, LastingAccess)]
     #[default(true)]
     pub is_tls_required: bool,
     /// Without a valid certificate, only DNS proves the other server's identity, and an attacker on the network could
     /// read all messages.
     #[property("s2s.certificates_required", "Require valid certificates from other domains")]
+    #[effects(RevealsContent, LastingAccess)]
     #[default(true)]
     pub needs_certificates: bool,
     /// The exception also applies to their subdomains.
     #[property("s2s.certificate_exceptions", "Domains that need no valid certificate", list = router::DOMAINS)]
+    #[effects(RevealsContent, LastingAccess)]
     pub certificate_exceptions: Vec<DomainName>,
     /// Fixed server addresses for other domains, for example for a server in the same building. A domain can have
     /// several addresses.
     #[property("s2s.routes", "Addresses that are not looked up in DNS", list = ROUTES)]
+    #[effects(RevealsContent, LastingAccess, Outbound)]
     pub routes: Vec<Route>,
     /// The DNS records of other domains may point to these networks. Empty: this server connects only to public
     /// addresses of other machines and to the addresses in s2s.routes.
     #[property("s2s.private_networks", "Private networks with servers of other domains", list = Network::CHECK)]
+    #[effects(LastingAccess, Outbound)]
     pub private_networks: Vec<Network>,
     /// If on, anyone can send spam in this server's name.
     #[property("s2s.guests_allowed", "Guests can write to other domains")]
+    #[effects(none)]
     pub allows_guests: bool,
     /// If the connection is not open within this time, messages are returned to their senders.
     #[property("s2s.timeout_secs", "Timeout for connecting to another domain", range = 1..=300)]

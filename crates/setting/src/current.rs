@@ -68,6 +68,7 @@ mod tests {
     struct Settings {
         /// A number.
         #[property("number", "Number", range = 0..=9)]
+        #[effects(none)]
         number: u8,
     }
 

@@ -6,6 +6,7 @@
 //! | to find | look in |
 //! |---|---|
 //! | declaring properties | `properties` |
+//! | what an operation or a change can lead to | `effect` |
 //! | their current values, for the parts of the server | `current` |
 //! | the list of all properties | `catalogue` |
 //! | allowed values; a value | `kind`; `value` |
@@ -13,6 +14,7 @@
 
 mod catalogue;
 mod current;
+mod effect;
 mod kind;
 mod nearest;
 mod properties;
@@ -24,6 +26,7 @@ extern crate self as setting;
 
 pub use catalogue::{Applies, Catalogue, Definition, is_secret_name};
 pub use current::{Current, Live};
+pub use effect::Effect;
 pub use kind::{BadValue, Check, Kind};
 pub use nearest::nearest;
 pub use properties::{Declaration, Properties, Values};

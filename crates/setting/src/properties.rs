@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use text::StaticText;
 
-use crate::{Applies, Kind, Slot, Value};
+use crate::{Applies, Effect, Kind, Slot, Value};
 
 /// Settings whose fields are system properties. Derive it:
 ///
@@ -13,6 +13,7 @@ use crate::{Applies, Kind, Slot, Value};
 /// struct Settings {
 ///     /// Occupants of one room. Administrators of the room may always enter.
 ///     #[property("muc.max_occupants", "Maximum number of occupants", range = 2..=100_000)]
+///     #[effects(none)]
 ///     #[default(2000)]
 ///     max_occupants: u32,
 /// }
@@ -33,6 +34,21 @@ use crate::{Applies, Kind, Slot, Value};
 /// | a number in a struct of another crate | `part = ` and its field, `range`, and `description = "…"` |
 /// | one that is only read at the start | `restart` |
 /// | a text of several lines | `lines` |
+/// | one that only an operation may write | `managed_by = ` and a constant with its command |
+/// | a secret that is sent to a server | `sent_to = ` and a constant with the properties of that address |
+///
+/// `#[effects(Outbound, LastingAccess)]` or `#[effects(none)]` declares the [`Effect`]s of a change. On the struct, it is
+/// the default for all fields, except that `none` covers only numbers. So this does not compile:
+///
+/// ```compile_fail
+/// #[derive(setting::Properties)]
+/// #[effects(none)]
+/// struct Settings {
+///     /// Gets a copy of every message.
+///     #[property("mirror.server", "Mirror", text = setting::SHORT)]
+///     server: String,
+/// }
+/// ```
 ///
 /// `#[properties]` marks a field that is such a struct itself. The derive also implements `Default`: a field without
 /// `#[default]` has the default of its type. Forms show properties in the order of their fields.
@@ -56,6 +72,12 @@ pub struct Declaration {
     pub applies: Applies,
     /// Whether a text may have several lines.
     pub has_lines: bool,
+    /// Effects of a change. They decide who may make it.
+    pub effects: &'static [Effect],
+    /// The command whose operations maintain the value. If set, nobody can write the property directly.
+    pub managed_by: Option<&'static str>,
+    /// For a secret, the properties that make up the address it is sent to, starting with the host name.
+    pub sent_to: &'static [&'static str],
 }
 
 /// The values of properties at one time, by name.
@@ -84,6 +106,7 @@ mod tests {
     use crate::{Catalogue, Choice, SHORT};
 
     #[derive(Debug, PartialEq, crate::Properties)]
+    #[effects(none)]
     struct Settings {
         /// Time to wait.
         /// In seconds.
@@ -104,12 +127,15 @@ mod tests {
     struct Inner {
         /// Addresses.
         #[property("addresses", "Addresses", list = SHORT)]
+        #[effects(none)]
         addresses: Vec<IpAddr>,
         /// A secret.
         #[property("secret", "Secret", text = SHORT)]
+        #[effects(none)]
         secret: Option<String>,
         /// A side.
         #[property("side", "Side")]
+        #[effects(none)]
         side: Side,
     }
 

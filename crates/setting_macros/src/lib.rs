@@ -4,11 +4,11 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{
     Attribute, Data, DeriveInput, Error, Expr, ExprLit, Field, Ident, Lit, LitStr, Token, Type, parse::ParseStream,
-    parse_macro_input,
+    parse_macro_input, punctuated::Punctuated,
 };
 
 /// Implements `Properties` and `Default` for a struct of settings.
-#[proc_macro_derive(Properties, attributes(property, properties, default))]
+#[proc_macro_derive(Properties, attributes(property, properties, default, effects))]
 pub fn derive(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
     expand(&input).unwrap_or_else(Error::into_compile_error).into()
@@ -27,7 +27,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             } else if attribute.path().is_ident("properties") {
                 visits.push(quote!(::setting::Properties::visit(&mut self.#name, each);));
             } else if attribute.path().is_ident("property") {
-                visits.push(attribute.parse_args_with(|arguments: ParseStream<'_>| property(field, arguments))?);
+                visits.push(attribute.parse_args_with(|arguments: ParseStream<'_>| property(input, field, arguments))?);
             }
         }
         defaults.push(quote!(#name: #default));
@@ -49,7 +49,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
 }
 
 /// The statement that shows one property and its field to `each`.
-fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
+fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
     let name: LitStr = arguments.parse()?;
     arguments.parse::<Token![,]>()?;
     let label: LitStr = arguments.parse()?;
@@ -58,11 +58,17 @@ fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStrea
     let mut kind = quote!(<#field_type as ::setting::Closed>::KIND);
     let mut slot = quote!(self.#ident);
     let (mut applies, mut has_lines) = (quote!(Live), false);
+    let mut managed_by = quote!(None);
+    let mut sent_to = quote!(&[]);
+    let mut is_number = false;
     while arguments.parse::<Option<Token![,]>>()?.is_some() && !arguments.is_empty() {
         let key: Ident = arguments.parse()?;
         let value = || arguments.parse::<Token![=]>().and_then(|_| arguments.parse::<Expr>());
         match key.to_string().as_str() {
-            "range" => kind = value().map(|range| quote!(::setting::Kind::number(#range)))?,
+            "range" => {
+                kind = value().map(|range| quote!(::setting::Kind::number(#range)))?;
+                is_number = true;
+            }
             "text" => {
                 kind = value().map(|check| quote!(::setting::Kind::Text(#check)))?;
                 if !is_option(field_type) {
@@ -77,10 +83,12 @@ fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStrea
             "description" => description = text_of(&value()?),
             "restart" => applies = quote!(Restart),
             "lines" => has_lines = true,
+            "managed_by" => managed_by = value().map(|command| quote!(Some(#command)))?,
+            "sent_to" => sent_to = value().map(|names| quote!(#names))?,
             _ => {
                 return Err(Error::new_spanned(
                     key,
-                    "expected range, text, list, part, description, restart or lines",
+                    "expected range, text, list, part, description, restart, lines, managed_by or sent_to",
                 ));
             }
         }
@@ -91,6 +99,14 @@ fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStrea
             "the comment of this field is its description: write full sentences",
         ));
     }
+    // Limits are rarely sensitive, but a new switch or address must not count as harmless by default.
+    let inherited = declared_effects(&input.attrs)?.filter(|effects| is_number || !effects.is_empty());
+    let Some(effects) = declared_effects(&field.attrs)?.or(inherited) else {
+        return Err(Error::new_spanned(
+            name,
+            "add #[effects(none)] or #[effects(…)] to this field: see setting::Effect",
+        ));
+    };
     let part = part.iter();
     Ok(quote! {
         let declaration = ::setting::Declaration {
@@ -100,9 +116,21 @@ fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStrea
             kind: #kind,
             applies: ::setting::Applies::#applies,
             has_lines: #has_lines,
+            effects: &[#(::setting::Effect::#effects),*],
+            managed_by: #managed_by,
+            sent_to: #sent_to,
         };
         each(declaration, &mut #slot #(.#part)*);
     })
+}
+
+/// The variants listed in `#[effects]`; `None` without that attribute.
+fn declared_effects(attributes: &[Attribute]) -> syn::Result<Option<Vec<Ident>>> {
+    let Some(attribute) = attributes.iter().find(|attribute| attribute.path().is_ident("effects")) else {
+        return Ok(None);
+    };
+    let names = attribute.parse_args_with(Punctuated::<Ident, Token![,]>::parse_separated_nonempty)?;
+    Ok(Some(names.into_iter().filter(|name| name != "none").collect()))
 }
 
 /// The first paragraph of a doc comment, on one line.

@@ -25,6 +25,7 @@ const KEYS_MAX: usize = 50;
 
 /// Settings that all sources with tokens have.
 #[derive(Clone, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 pub(crate) struct ClaimSettings {
     /// Only people with this claim can log in, for example groups=chat. Empty: everyone the issuer knows.
     #[property("required_claim", "Required claim", text = CONDITION)]

@@ -29,6 +29,7 @@ pub(crate) struct Encryption {
     /// Without encryption, anyone on the network path can read passwords and forge responses. Connections within this
     /// machine are always allowed.
     #[property("allow_unencrypted", "Allow connections without encryption")]
+    #[effects(LastingAccess, FullControl, Outbound)]
     pub(crate) is_optional: bool,
 }
 

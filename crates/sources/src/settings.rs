@@ -12,21 +12,23 @@ use crate::Kind;
 
 /// The sources of all hosts.
 #[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 pub struct Settings {
     /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth source.
-    #[property("sources.list", "Sources, as JSON", text = LIST)]
+    #[property("sources.list", "Sources, as JSON", text = LIST, managed_by = COMMAND)]
     list: String,
     /// An object whose keys have the form host/source/setting.
-    #[property("sources.secrets", "Secrets of sources, as JSON", text = SECRETS)]
+    #[property("sources.secrets", "Secrets of sources, as JSON", text = SECRETS, managed_by = COMMAND)]
     secrets: String,
     /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
-    #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES)]
+    #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES, managed_by = COMMAND)]
     directories: String,
     /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
-    #[property("ldap.secrets", "Passwords for searches, as JSON", text = SECRETS)]
+    #[property("ldap.secrets", "Passwords for searches, as JSON", text = SECRETS, managed_by = COMMAND)]
     directory_passwords: String,
     /// Applies only to directories set up by earlier versions. Each source now has its own setting.
     #[property("ldap.refresh_secs", "Time between two comparisons", range = 60..=DAY)]
+    #[effects(none)]
     #[default(900)]
     directory_refresh_secs: u32,
 }
@@ -47,6 +49,9 @@ pub struct SourceConfig {
 
 type Secrets = BTreeMap<String, String>;
 
+/// The command that maintains these properties.
+const COMMAND: &str = "hearth source";
+
 const LIST: Check = Check {
     allowed: StaticText("lists of sources in JSON"),
     is_allowed: |text| parse::<Vec<SourceConfig>>(text).is_some(),
@@ -61,7 +66,7 @@ const DIRECTORIES: Check = Check {
 };
 
 impl Settings {
-    /// Properties with which somebody can log in to any account.
+    /// Properties that store the sources and their secrets.
     pub const PROPERTIES: [&str; 4] = ["sources.list", "sources.secrets", "ldap.directories", "ldap.secrets"];
 
     /// The sources of each host that has any, in their order and with their secrets. Hearth's own accounts are among them.

@@ -64,10 +64,12 @@ const TLS_AGE_MAX: Duration = Duration::from_secs(600);
 
 /// Settings of every source.
 #[derive(Properties)]
+#[effects(none)]
 pub(crate) struct CommonSettings {
     /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
     /// always removed.
     #[property("cut_domains", "Domains to remove from names", list = SHORT)]
+    #[effects(LastingAccess, FullControl, Outbound)]
     cut_domains: Vec<String>,
     /// Each comparison imports people, profiles and groups, and ends the sessions of people who have left.
     #[property("refresh_secs", "Time between two comparisons", range = 10..=DAY)]
@@ -76,6 +78,7 @@ pub(crate) struct CommonSettings {
     /// Members of a new group from this source see each other in their rosters. Groups with more than 1,000 members are
     /// never shown. You can change this for each group on its page.
     #[property("share_groups", "Show new groups in rosters")]
+    #[effects(none)]
     #[default(true)]
     pub(crate) shares_groups: bool,
     /// After this time, the login fails with a temporary error.
@@ -85,6 +88,7 @@ pub(crate) struct CommonSettings {
     /// Needed if the source's certificate is from a private certificate authority. Empty: the authorities that this
     /// machine trusts. For a database, specify the authority in its address.
     #[property("authorities", "Trusted certificate authorities", text = AUTHORITIES, lines)]
+    #[effects(LastingAccess, FullControl, Outbound)]
     authorities: String,
 }
 

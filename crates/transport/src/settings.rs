@@ -7,6 +7,7 @@ use crate::Network;
 
 /// Connection limits, for all listeners that share a [`ConnectionLimiter`](crate::ConnectionLimiter).
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct ConnectionLimits {
     /// Counts open connections from all addresses together.
     #[property("connections.max", "Maximum number of connections", range = 1..=10_000_000)]
@@ -21,11 +22,13 @@ pub struct ConnectionLimits {
     pub connections_per_address: usize,
     /// The limit on connections per address does not apply to these networks.
     #[property("connections.unlimited", "Networks without this limit", list = Network::CHECK)]
+    #[effects(none)]
     #[default(Network::loopback())]
     pub unlimited: Vec<Network>,
     /// Applies to both clients and other servers. Existing connections stay open. The console has its own list,
     /// console.allowed.
     #[property("connections.blocked", "Networks that cannot connect", list = Network::CHECK)]
+    #[effects(none)]
     pub blocked: Vec<Network>,
     /// Connections accepted per second from all addresses together. Additional connections wait. One address may use a
     /// fifth of this rate, unless it is in connections.unlimited. 0 means no limit.
@@ -49,6 +52,7 @@ pub struct ListenerSettings {
     ///
     /// From a listed address the header is required; from any other it is not recognised.
     #[property("proxy_protocol.balancers", "Load balancers with the PROXY protocol", list = Network::CHECK, restart)]
+    #[effects(LastingAccess)]
     pub balancers: Vec<Network>,
     /// Size of the kernel's queue of waiting connections. Range 1 to 65,535; the kernel may lower it (`somaxconn`).
     #[default(1024)]
@@ -63,6 +67,7 @@ pub struct ListenerSettings {
 pub struct TlsSettings {
     /// Connections that use an older version are refused.
     #[property("tls.oldest", "Minimum TLS version", restart)]
+    #[effects(none)]
     #[default(TlsVersion::Tls12)]
     pub oldest: TlsVersion,
     /// Timeout for the whole handshake. Range 1 s to 60 s.

@@ -13,6 +13,7 @@ pub struct HttpSettings {
     /// Details about this service for providers.xmpp.net, such as its website and legal notice. Paste the JSON from
     /// that site's generator. The server adds its actual limits for files and archives.
     #[property("provider.details", "Details for the provider list", text = PROVIDER_DETAILS, lines)]
+    #[effects(none)]
     pub provider_details: String,
     /// BOSH sessions. Changes apply to new ones.
     #[properties]
@@ -21,19 +22,23 @@ pub struct HttpSettings {
     /// behind a proxy. Empty: links use the host's domain and the port of http.tls_listen, and host-meta uses the
     /// address of the request.
     #[property("http.public_url", "Public web address of this server", text = PUBLIC_URL)]
+    #[effects(LastingAccess, FullControl)]
     pub public_url: String,
     /// For clients that read all addresses from host-meta.json (XEP-0487). These clients then skip the SRV lookup in
     /// DNS. Empty: they use DNS.
     #[property("http.public_addresses", "Public IP addresses of this server", list = ADDRESSES)]
+    #[effects(none)]
     pub public_addresses: Vec<IpAddr>,
     /// The X-Forwarded-For and Forwarded headers are trusted only from these proxies. The last address in the header
     /// that is not a proxy counts as the client's address. A proxy on this machine that sends these headers is refused
     /// until it is listed. The limit on connections per address does not apply to proxies.
     #[property("http.proxies", "HTTP proxies in front of this server", list = Network::CHECK)]
+    #[effects(LastingAccess)]
     pub proxies: Vec<Network>,
     /// Origins of pages that may connect by WebSocket and BOSH. Empty: all pages. This is safe, because clients log in
     /// with a password or a token, never with a cookie. This server's chat page can always connect.
     #[property("http.origins", "Web pages that may connect chat clients", list = ORIGINS)]
+    #[effects(none)]
     pub origins: Vec<String>,
 }
 

@@ -66,6 +66,7 @@ impl Choice for Method {
 
 /// Settings for discovery.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(LastingAccess, Outbound)]
 pub struct Settings {
     /// Servers can find each other through their shared database, multicast on the local network, a list of addresses,
     /// or a DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.

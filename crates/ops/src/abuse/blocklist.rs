@@ -65,6 +65,7 @@ impl Operation for ListBlocklist {
     const NAME: &str = "blocklist.list";
     const ROUTE: Route = Route::get("/blocklist");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = BlocklistPage;
 
     async fn run(self, cx: Call<'_>) -> Result<BlocklistPage, OpsError> {
@@ -157,6 +158,7 @@ impl Operation for Block {
     const NAME: &str = "blocklist.block";
     const ROUTE: Route = Route::put("/blocklist/{address}").optional_body("NewBlocklistEntry");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = BlockResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -188,6 +190,7 @@ pub struct BlockAll {
 impl Operation for BlockAll {
     const NAME: &str = "blocklist.block-all";
     const NEEDS: Needs = Block::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
@@ -308,6 +311,7 @@ impl Operation for Exempt {
     const NAME: &str = "blocklist.exempt";
     const ROUTE: Route = Route::put("/blocklist/{address}/exempt").optional_body("NewBlocklistEntry");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -341,6 +345,7 @@ impl Operation for RemoveFromBlocklist {
     const NAME: &str = "blocklist.remove";
     const ROUTE: Route = Route::delete("/blocklist/{address}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -404,6 +409,7 @@ impl Operation for CheckBlocklist {
     const NAME: &str = "blocklist.check";
     const ROUTE: Route = Route::get("/blocklist/{address}");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = BlockCheck;
 
     async fn run(self, cx: Call<'_>) -> Result<BlockCheck, OpsError> {

@@ -43,6 +43,7 @@ impl Operation for ListReports {
     const NAME: &str = "report.list";
     const ROUTE: Route = Route::get("/reports");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = ReportPage;
 
     async fn run(self, cx: Call<'_>) -> Result<ReportPage, OpsError> {
@@ -96,6 +97,7 @@ impl Operation for DismissReport {
     const NAME: &str = "report.dismiss";
     const ROUTE: Route = Route::delete("/reports/{report}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

@@ -61,6 +61,7 @@ impl Operation for ListSenders {
     const NAME: &str = "sender.list";
     const ROUTE: Route = Route::get("/senders");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = SenderList;
 
     async fn run(self, cx: Call<'_>) -> Result<SenderList, OpsError> {

@@ -62,6 +62,7 @@ impl Operation for ListSharedBlocklists {
     const NAME: &str = "blocklist.shared";
     const ROUTE: Route = Route::get("/shared-blocklists");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = SharedBlocklists;
 
     async fn run(self, cx: Call<'_>) -> Result<SharedBlocklists, OpsError> {
@@ -106,6 +107,7 @@ impl Operation for FollowBlocklist {
     const NAME: &str = "blocklist.follow";
     const ROUTE: Route = Route::put("/shared-blocklists/{service}/{name}").optional_body("NewSharedBlocklist");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -160,6 +162,7 @@ impl Operation for UnfollowBlocklist {
     const NAME: &str = "blocklist.unfollow";
     const ROUTE: Route = Route::delete("/shared-blocklists/{service}/{name}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

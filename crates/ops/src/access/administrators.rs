@@ -55,6 +55,7 @@ impl Operation for ListAdministrators {
     const NAME: &str = "admin.list";
     const ROUTE: Route = Route::get("/administrators");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = AdministratorList;
 
     async fn run(self, cx: Call<'_>) -> Result<AdministratorList, OpsError> {
@@ -107,6 +108,7 @@ pub struct ShowRole {
 impl Operation for ShowRole {
     const NAME: &str = "admin.role";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Option<Role>;
 
     async fn run(self, cx: Call<'_>) -> Result<Option<Role>, OpsError> {
@@ -133,6 +135,7 @@ impl Operation for GrantRole {
     const NAME: &str = "admin.grant";
     const ROUTE: Route = Route::put("/administrators/{jid}").body("NewRole");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -182,6 +185,7 @@ impl Operation for RevokeRole {
     const NAME: &str = "admin.revoke";
     const ROUTE: Route = Route::delete("/administrators/{jid}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

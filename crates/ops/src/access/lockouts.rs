@@ -69,6 +69,7 @@ impl Operation for ListLockouts {
     const NAME: &str = "lockout.list";
     const ROUTE: Route = Route::get("/lockouts");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = LockoutList;
 
     async fn run(self, cx: Call<'_>) -> Result<LockoutList, OpsError> {
@@ -131,6 +132,7 @@ impl Operation for ClearLockout {
     const NAME: &str = "lockout.clear";
     const ROUTE: Route = Route::delete("/lockouts/{address}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

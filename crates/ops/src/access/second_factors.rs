@@ -38,6 +38,7 @@ pub struct Enrolment {
 impl Operation for ShowSecondFactor {
     const NAME: &str = "console.second-factor.show";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = FactorInfo;
 
     async fn run(self, cx: Call<'_>) -> Result<FactorInfo, OpsError> {
@@ -57,6 +58,7 @@ pub struct BeginSecondFactor;
 impl Operation for BeginSecondFactor {
     const NAME: &str = "console.second-factor.begin";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -74,6 +76,7 @@ pub struct ShowEnrolment;
 impl Operation for ShowEnrolment {
     const NAME: &str = "console.second-factor.pending";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Option<Enrolment>;
 
     async fn run(self, cx: Call<'_>) -> Result<Option<Enrolment>, OpsError> {
@@ -99,6 +102,7 @@ pub struct ConfirmSecondFactor {
 impl Operation for ConfirmSecondFactor {
     const NAME: &str = "console.second-factor.add";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -128,6 +132,7 @@ pub struct RenewRecoveryCodes;
 impl Operation for RenewRecoveryCodes {
     const NAME: &str = "console.second-factor.codes";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -151,6 +156,7 @@ pub struct RemoveOwnSecondFactor;
 impl Operation for RemoveOwnSecondFactor {
     const NAME: &str = "console.second-factor.remove";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -180,6 +186,7 @@ impl Operation for RemoveSecondFactor {
     const NAME: &str = "console.second-factor.remove";
     const ROUTE: Route = Route::delete("/administrators/{jid}/second-factor").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -71,6 +71,7 @@ impl Operation for ListTokens {
     const NAME: &str = "token.list";
     const ROUTE: Route = Route::get("/tokens");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = TokenList;
 
     async fn run(self, cx: Call<'_>) -> Result<TokenList, OpsError> {
@@ -142,6 +143,8 @@ impl Operation for CreateToken {
         .body("NewToken")
         .success(Success::Created("/tokens/{name}"));
     const NEEDS: Needs = Needs::Owner;
+    // The new token cannot exceed the caller's role or lifetime.
+    const EFFECTS: &[Effect] = &[];
     type Output = CreatedToken;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -216,6 +219,7 @@ impl Operation for RevokeToken {
     const NAME: &str = "token.revoke";
     const ROUTE: Route = Route::delete("/tokens/{name}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

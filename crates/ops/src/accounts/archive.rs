@@ -49,6 +49,7 @@ impl Operation for ShowArchive {
     const NAME: &str = "account.archive.show";
     const ROUTE: Route = Route::get("/accounts/{jid}/archive");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Archive;
 
     async fn run(self, cx: Call<'_>) -> Result<Archive, OpsError> {
@@ -75,6 +76,7 @@ impl Operation for SetArchiveLimits {
     const NAME: &str = "account.archive.limits";
     const ROUTE: Route = Route::put("/accounts/{jid}/archive/limits").body("ArchiveLimits");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -139,6 +141,7 @@ impl Operation for DeleteArchive {
     const NAME: &str = "account.archive.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}/archive");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeletedArchive;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -207,6 +210,7 @@ impl Operation for SearchArchive {
     const NAME: &str = "account.archive.search";
     const ROUTE: Route = Route::post("/accounts/{jid}/archive/search").body("MessageSearch");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ArchivePage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -78,6 +78,7 @@ impl Operation for ChangeAccounts {
     const NAME: &str = "account.bulk";
     const ROUTE: Route = Route::post("/bulk/accounts").body("BulkChange");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ChangedAccounts;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -30,6 +30,7 @@ impl Operation for SetPassword {
     const NAME: &str = "account.password";
     const ROUTE: Route = Route::put("/accounts/{jid}/password").body("NewPassword");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = Closed;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -103,6 +104,7 @@ impl Operation for LockAccount {
     const NAME: &str = "account.lock";
     const ROUTE: Route = Route::put("/accounts/{jid}/lock").body("NewLock");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = Locked;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -214,6 +216,7 @@ impl Operation for UnlockAccount {
     const NAME: &str = "account.unlock";
     const ROUTE: Route = Route::delete("/accounts/{jid}/lock");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -246,6 +249,7 @@ impl Operation for DeleteAccount {
     const NAME: &str = "account.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Closed;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

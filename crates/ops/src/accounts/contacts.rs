@@ -61,6 +61,7 @@ impl Operation for ListContacts {
     const NAME: &str = "account.contact.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/roster");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = ContactPage;
 
     async fn run(self, cx: Call<'_>) -> Result<ContactPage, OpsError> {
@@ -102,6 +103,7 @@ pub struct CountContacts {
 impl Operation for CountContacts {
     const NAME: &str = "account.contact.count";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = usize;
 
     async fn run(self, cx: Call<'_>) -> Result<usize, OpsError> {
@@ -133,6 +135,7 @@ impl Operation for SetContact {
     const NAME: &str = "account.contact.set";
     const ROUTE: Route = Route::put("/accounts/{jid}/roster/{contact}").body("ContactChange");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -167,6 +170,7 @@ impl Operation for RemoveContact {
     const NAME: &str = "account.contact.remove";
     const ROUTE: Route = Route::delete("/accounts/{jid}/roster/{contact}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -208,6 +212,7 @@ impl Operation for ListBlocked {
     const NAME: &str = "account.blocked";
     const ROUTE: Route = Route::get("/accounts/{jid}/blocked");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = BlockedPage;
 
     async fn run(self, cx: Call<'_>) -> Result<BlockedPage, OpsError> {
@@ -234,6 +239,7 @@ impl Operation for BlockForAccount {
     const NAME: &str = "account.block";
     const ROUTE: Route = Route::put("/accounts/{jid}/blocked/{address}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -261,6 +267,7 @@ impl Operation for UnblockForAccount {
     const NAME: &str = "account.unblock";
     const ROUTE: Route = Route::delete("/accounts/{jid}/blocked/{address}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

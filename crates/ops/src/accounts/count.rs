@@ -12,6 +12,7 @@ pub struct CountAccounts {
 impl Operation for CountAccounts {
     const NAME: &str = "account.count";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = u64;
 
     async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
@@ -29,6 +30,7 @@ pub struct CountLockedAccounts {
 impl Operation for CountLockedAccounts {
     const NAME: &str = "account.locked.count";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = u64;
 
     async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
@@ -43,6 +45,7 @@ pub struct CountFailedLogins;
 impl Operation for CountFailedLogins {
     const NAME: &str = "account.failed-logins.count";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = u64;
 
     async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {

@@ -38,6 +38,7 @@ impl Operation for AddAccount {
         .body("NewAccount")
         .success(Success::Created("/accounts/{jid}"));
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Account;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -85,6 +86,7 @@ pub struct NewAccountErrors {
 impl Operation for CheckNewAccount {
     const NAME: &str = "account.check";
     const NEEDS: Needs = AddAccount::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = NewAccountErrors;
 
     async fn run(self, cx: Call<'_>) -> Result<NewAccountErrors, OpsError> {

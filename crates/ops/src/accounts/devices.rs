@@ -69,6 +69,7 @@ impl Operation for ListDevices {
     const NAME: &str = "account.device.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/devices");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeviceList;
 
     async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
@@ -142,6 +143,7 @@ impl Operation for RevokeDevice {
     const NAME: &str = "account.device.revoke";
     const ROUTE: Route = Route::delete("/accounts/{jid}/devices/{device}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = RevokedDevice;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

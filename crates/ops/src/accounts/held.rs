@@ -46,6 +46,7 @@ impl Operation for ShowStrangers {
     const NAME: &str = "stranger.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/strangers");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Strangers;
 
     async fn run(self, cx: Call<'_>) -> Result<Strangers, OpsError> {
@@ -88,6 +89,7 @@ impl Operation for SetStrangerPolicy {
     const NAME: &str = "account.strangers";
     const ROUTE: Route = Route::put("/accounts/{jid}/strangers").body("StrangerPolicy");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -155,6 +157,7 @@ impl Operation for ReadHeldMessages {
     const NAME: &str = "account.held.read";
     const ROUTE: Route = Route::post("/accounts/{jid}/held/read");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = HeldMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -231,6 +234,7 @@ impl Operation for ReleaseHeldMessages {
     const NAME: &str = "account.held.release";
     const ROUTE: Route = Route::post("/accounts/{jid}/held/release");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ReleasedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -272,6 +276,7 @@ impl Operation for DiscardHeldMessages {
     const NAME: &str = "account.held.discard";
     const ROUTE: Route = Route::delete("/accounts/{jid}/held");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = DiscardedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -89,6 +89,7 @@ impl Operation for ShowAccount {
     const NAME: &str = "account.show";
     const ROUTE: Route = Route::get("/accounts/{jid}");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Account;
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
@@ -148,6 +149,7 @@ pub struct ListLockedAccounts {
 impl Operation for ListLockedAccounts {
     const NAME: &str = "account.locked";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {

@@ -51,6 +51,7 @@ impl Operation for ListOfflineMessages {
     const NAME: &str = "account.offline.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/offline");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = WaitingPage;
 
     async fn run(self, cx: Call<'_>) -> Result<WaitingPage, OpsError> {
@@ -91,6 +92,7 @@ impl Operation for ReadOfflineMessage {
     const NAME: &str = "account.offline.read";
     const ROUTE: Route = Route::post("/accounts/{jid}/offline/{message}/read");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ReadMessage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -136,6 +138,7 @@ impl Operation for DeleteOfflineMessages {
     const NAME: &str = "account.offline.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}/offline");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Deleted;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

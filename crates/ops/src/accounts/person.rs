@@ -24,6 +24,7 @@ pub struct ListPeople {
 impl Operation for ListPeople {
     const NAME: &str = "account.people";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     /// The accounts by their bare JIDs.
     type Output = HashMap<String, Account>;
 
@@ -68,6 +69,7 @@ pub struct ShowPicture {
 impl Operation for ShowPicture {
     const NAME: &str = "account.picture";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     /// Media type and content. `None` if there is no picture, or if it is of a type that could contain scripts.
     type Output = Option<(&'static str, Vec<u8>)>;
 

@@ -78,6 +78,7 @@ impl Operation for ListRegistrations {
     const NAME: &str = "registration.list";
     const ROUTE: Route = Route::get("/registrations");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RegistrationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<RegistrationPage, OpsError> {
@@ -132,6 +133,7 @@ impl Operation for ApproveAccount {
     const NAME: &str = "account.approve";
     const ROUTE: Route = Route::post("/registrations/{jid}/approve");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -172,6 +174,7 @@ impl Operation for RejectAccount {
     const NAME: &str = "account.reject";
     const ROUTE: Route = Route::delete("/registrations/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -207,6 +210,7 @@ impl Operation for LiftLimits {
     const NAME: &str = "account.lift-limits";
     const ROUTE: Route = Route::delete("/registrations/{jid}/limits");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -260,6 +264,7 @@ impl Operation for ListDeletedAccounts {
     const NAME: &str = "account.deleted";
     const ROUTE: Route = Route::get("/deleted-accounts");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeletedAccountPage;
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedAccountPage, OpsError> {
@@ -306,6 +311,7 @@ impl Operation for ReleaseAccountName {
     const NAME: &str = "account.release";
     const ROUTE: Route = Route::delete("/deleted-accounts/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

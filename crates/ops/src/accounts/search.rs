@@ -85,6 +85,7 @@ impl Operation for ListAccounts {
     const NAME: &str = "account.list";
     const ROUTE: Route = Route::get("/accounts");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = AccountPage;
 
     async fn run(self, cx: Call<'_>) -> Result<AccountPage, OpsError> {
@@ -165,6 +166,7 @@ impl Operation for FindAccounts {
     const NAME: &str = "account.find";
     const ROUTE: Route = Route::get("/search/accounts");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = FoundAccounts;
 
     async fn run(self, cx: Call<'_>) -> Result<FoundAccounts, OpsError> {
@@ -275,6 +277,7 @@ pub struct ListGroupNames {
 impl Operation for ListGroupNames {
     const NAME: &str = "group.names";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {

@@ -47,6 +47,7 @@ impl Operation for ExportAccounts {
     const NAME: &str = "account.export";
     const ROUTE: Route = Route::get("/export").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::FullControl];
     type Output = RecordPage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -141,6 +142,7 @@ impl Operation for ImportAccounts {
     const NAME: &str = "account.import";
     const ROUTE: Route = Route::post("/import").body("NewRecords");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ImportResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

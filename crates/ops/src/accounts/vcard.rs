@@ -71,6 +71,7 @@ impl Operation for ShowVcard {
     const NAME: &str = "account.vcard.show";
     const ROUTE: Route = Route::get("/accounts/{jid}/vcard");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vcard;
 
     async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
@@ -96,6 +97,7 @@ impl Operation for SetVcard {
     const NAME: &str = "account.vcard.set";
     const ROUTE: Route = Route::put("/accounts/{jid}/vcard").body("VcardFields");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vcard;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

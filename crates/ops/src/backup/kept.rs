@@ -79,6 +79,7 @@ impl Operation for ReadLastBackup {
     const NAME: &str = "backup.status";
     const ROUTE: Route = Route::get("/last-backup");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = LastBackup;
 
     async fn run(self, cx: Call<'_>) -> Result<LastBackup, OpsError> {
@@ -128,6 +129,7 @@ impl Operation for ListBackups {
     const NAME: &str = "backup.list";
     const ROUTE: Route = Route::get("/backups");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = KeptBackups;
 
     async fn run(self, cx: Call<'_>) -> Result<KeptBackups, OpsError> {
@@ -179,6 +181,7 @@ impl Operation for ShowBackup {
     const NAME: &str = "backup.show";
     const ROUTE: Route = Route::get("/backups/{backup}");
     const NEEDS: Needs = ListBackups::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
     async fn run(self, cx: Call<'_>) -> Result<Backup, OpsError> {
@@ -194,6 +197,7 @@ impl Operation for StartBackup {
     const NAME: &str = "backup.start";
     const ROUTE: Route = Route::post("/backups").success(Success::Accepted);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -219,6 +223,7 @@ impl Operation for CheckBackup {
     const NAME: &str = "backup.check";
     const ROUTE: Route = Route::post("/backups/{backup}/check").success(Success::Accepted);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -250,6 +255,7 @@ impl Operation for DownloadBackup {
     const NAME: &str = "backup.download";
     const ROUTE: Route = Route::get("/backups/{backup}/file").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

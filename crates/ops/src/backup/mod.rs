@@ -55,6 +55,7 @@ impl Operation for CreateBackup {
     const NAME: &str = "backup.create";
     const ROUTE: Route = Route::get("/backup").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
     /// Only for a refusal. Otherwise the work goes on after `run`, and writes the entry itself.

@@ -39,6 +39,7 @@ impl Operation for PlanRestore {
     const NAME: &str = "backup.restore.plan";
     const ROUTE: Route = Route::get("/restore-plan");
     const NEEDS: Needs = StartRestore::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = RestorePlan;
 
     async fn run(self, cx: Call<'_>) -> Result<RestorePlan, OpsError> {
@@ -101,6 +102,7 @@ impl Operation for StartRestore {
     const NAME: &str = "backup.restore.start";
     const ROUTE: Route = Route::post("/restores").body("NewRestore").success(Success::Accepted);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Restore;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -152,6 +154,7 @@ impl Operation for ListRestores {
     const NAME: &str = "backup.restore.list";
     const ROUTE: Route = Route::get("/restores");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = RestoreList;
 
     async fn run(self, cx: Call<'_>) -> Result<RestoreList, OpsError> {
@@ -295,6 +298,7 @@ struct PutBack {
 impl Operation for PutBack {
     const NAME: &str = "backup.restore.apply";
     const NEEDS: Needs = StartRestore::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = RestoreReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

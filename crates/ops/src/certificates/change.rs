@@ -55,6 +55,7 @@ impl Operation for ImportCertificate {
     const NAME: &str = "certificate.import";
     const ROUTE: Route = Route::post("/certificates").body("NewCertificate").query(&["node"]);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = InstalledCertificate;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -151,6 +152,7 @@ impl Operation for CreateSelfSigned {
     const NAME: &str = "certificate.self-signed";
     const ROUTE: Route = Route::post("/certificates/{host}/self-signed");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = InstalledCertificate;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -264,6 +266,7 @@ impl Operation for RequestCertificate {
         .body("NewRequest")
         .query(&["node"]);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = SigningRequest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -315,6 +318,7 @@ impl Operation for ForgetUnreadableCertificates {
     const NAME: &str = "certificate.forget-unreadable";
     const ROUTE: Route = Route::delete("/certificates/unreadable").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeletedCertificates;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -19,6 +19,7 @@ pub struct ReadCertificates {
 impl Operation for ReadCertificates {
     const NAME: &str = "certificate.read";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<HostCertificate>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<HostCertificate>, OpsError> {
@@ -108,6 +109,7 @@ impl Operation for ListCertificates {
     const NAME: &str = "certificate.list";
     const ROUTE: Route = Route::get("/certificates");
     const NEEDS: Needs = ReadCertificates::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = CertificateList;
 
     async fn run(self, cx: Call<'_>) -> Result<CertificateList, OpsError> {
@@ -188,6 +190,7 @@ pub struct ListRevocations {
 impl Operation for ListRevocations {
     const NAME: &str = "certificate.revocations";
     const NEEDS: Needs = ReadCertificates::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<RevocationListInfo>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<RevocationListInfo>, OpsError> {

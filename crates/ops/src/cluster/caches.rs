@@ -22,6 +22,7 @@ impl Operation for ListCaches {
     const NAME: &str = "cache.list";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/caches");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = CacheList;
 
     async fn run(self, cx: Call<'_>) -> Result<CacheList, OpsError> {
@@ -111,6 +112,7 @@ impl Operation for ListCacheEntries {
     const NAME: &str = "cache.entries";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/caches/{cache}");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = EntryPage;
 
     async fn run(self, cx: Call<'_>) -> Result<EntryPage, OpsError> {
@@ -150,6 +152,7 @@ impl Operation for ClearCache {
     const NAME: &str = "cache.clear";
     const ROUTE: Route = Route::delete("/cluster/caches/{cache}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Cleared;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -35,6 +35,7 @@ impl Operation for ShowNodeHistory {
     const NAME: &str = "cluster.node.history";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/metrics");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = NodeHistory;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeHistory, OpsError> {
@@ -81,6 +82,7 @@ pub struct ClusterHistory {
 impl Operation for ReadHistory {
     const NAME: &str = "cluster.history";
     const NEEDS: Needs = ShowNodeHistory::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = ClusterHistory;
 
     async fn run(self, cx: Call<'_>) -> Result<ClusterHistory, OpsError> {

@@ -15,6 +15,7 @@ pub struct FindNode {
 impl Operation for FindNode {
     const NAME: &str = "cluster.node.find";
     const NEEDS: Needs = ListNodes::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {

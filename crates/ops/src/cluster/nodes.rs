@@ -18,6 +18,7 @@ impl Operation for ListNodes {
     const NAME: &str = "cluster.nodes";
     const ROUTE: Route = Route::get("/cluster/nodes");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = NodeList;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeList, OpsError> {
@@ -52,6 +53,7 @@ impl Operation for ShowNode {
     const NAME: &str = "cluster.node.show";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}");
     const NEEDS: Needs = ReadNodeReport::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = OneNode;
 
     async fn run(self, cx: Call<'_>) -> Result<OneNode, OpsError> {
@@ -84,6 +86,7 @@ pub struct ReadNodeReport {
 impl Operation for ReadNodeReport {
     const NAME: &str = "cluster.node.report";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = NodeReport;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeReport, OpsError> {
@@ -105,6 +108,7 @@ impl Operation for DrainNode {
     const NAME: &str = "cluster.drain";
     const ROUTE: Route = Route::post("/cluster/nodes/{node}/drain").success(Success::Accepted);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -133,6 +137,7 @@ impl Operation for RestartNode {
     const NAME: &str = "cluster.restart";
     const ROUTE: Route = Route::post("/cluster/nodes/{node}/restart").success(Success::Accepted);
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -172,6 +177,7 @@ impl Operation for RemoveNode {
     const NAME: &str = "cluster.remove";
     const ROUTE: Route = Route::delete("/cluster/nodes/{node}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -76,6 +76,7 @@ impl Operation for ListOutages {
     const NAME: &str = "cluster.outages";
     const ROUTE: Route = Route::get("/cluster/outages");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = OutageList;
 
     async fn run(self, cx: Call<'_>) -> Result<OutageList, OpsError> {

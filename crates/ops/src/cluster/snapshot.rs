@@ -43,6 +43,7 @@ pub struct TakeSnapshot;
 impl Operation for TakeSnapshot {
     const NAME: &str = "cluster.snapshot";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ClusterSnapshot;
 
     async fn run(self, cx: Call<'_>) -> Result<ClusterSnapshot, OpsError> {
@@ -65,6 +66,7 @@ pub type Snapshots = watch::Receiver<Option<Arc<ClusterSnapshot>>>;
 impl Operation for WatchCluster {
     const NAME: &str = "cluster.watch";
     const NEEDS: Needs = TakeSnapshot::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Snapshots;
 
     async fn run(self, cx: Call<'_>) -> Result<Snapshots, OpsError> {

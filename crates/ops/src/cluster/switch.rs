@@ -62,6 +62,7 @@ impl Operation for ShowCluster {
     const NAME: &str = "cluster.status";
     const ROUTE: Route = Route::get("/cluster");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = Cluster;
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
@@ -93,6 +94,7 @@ impl Operation for SwitchCluster {
         .body("Switch")
         .success(Success::AcceptedIf("pending"));
     const NEEDS: Needs = SetProperty::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Cluster;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

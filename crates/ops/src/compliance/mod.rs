@@ -75,6 +75,7 @@ impl Operation for ShowCompliance {
     const ROUTE: Route = Route::get("/hosts/{host}/compliance");
     // A hold may be about an administrator.
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ComplianceArchive;
 
     async fn run(self, cx: Call<'_>) -> Result<ComplianceArchive, OpsError> {
@@ -137,6 +138,7 @@ impl Operation for EnableCompliance {
     const NAME: &str = "compliance.enable";
     const ROUTE: Route = Route::put("/hosts/{host}/compliance").optional_body("ComplianceSettings");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -172,6 +174,7 @@ impl Operation for DisableCompliance {
     const NAME: &str = "compliance.disable";
     const ROUTE: Route = Route::delete("/hosts/{host}/compliance");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -218,6 +221,7 @@ impl Operation for PlaceLegalHold {
     const NAME: &str = "compliance.hold";
     const ROUTE: Route = Route::put("/hosts/{host}/compliance/holds/{address}").optional_body("NewLegalHold");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = PlacedLegalHold;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -275,6 +279,7 @@ impl Operation for ReleaseLegalHold {
     const NAME: &str = "compliance.release";
     const ROUTE: Route = Route::delete("/hosts/{host}/compliance/holds/{address}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -78,6 +78,7 @@ impl Operation for SearchCompliance {
     const NAME: &str = "compliance.search";
     const ROUTE: Route = Route::post("/hosts/{host}/compliance/search").body("ComplianceSearch");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = RecordedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -123,6 +124,7 @@ impl Operation for ExportCompliance {
     const NAME: &str = "compliance.export";
     const ROUTE: Route = Route::post("/hosts/{host}/compliance/export").optional_body("ComplianceExport");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = Download;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -52,6 +52,7 @@ impl Operation for ListComponents {
     const NAME: &str = "component.list";
     const ROUTE: Route = Route::get("/components");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ComponentList;
 
     async fn run(self, cx: Call<'_>) -> Result<ComponentList, OpsError> {
@@ -111,6 +112,7 @@ impl Operation for AddComponent {
     const NAME: &str = "component.add";
     const ROUTE: Route = Route::put("/components/{domain}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ComponentSecret;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -155,6 +157,7 @@ impl Operation for RemoveComponent {
     const NAME: &str = "component.remove";
     const ROUTE: Route = Route::delete("/components/{domain}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -199,6 +202,7 @@ impl Operation for SetPrivileges {
     const NAME: &str = "component.privileges";
     const ROUTE: Route = Route::put("/components/{domain}/privileges").body("ComponentPrivileges");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::LastingAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

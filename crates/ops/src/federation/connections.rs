@@ -113,6 +113,7 @@ impl Operation for ListConnections {
     const NAME: &str = "s2s.list";
     const ROUTE: Route = Route::get("/s2s");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = RemoteConnectionList;
 
     async fn run(self, cx: Call<'_>) -> Result<RemoteConnectionList, OpsError> {
@@ -179,6 +180,7 @@ impl Operation for TestConnection {
     const NAME: &str = "s2s.test";
     const ROUTE: Route = Route::post("/s2s/{domain}/test");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ConnectionTest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -221,6 +223,7 @@ impl Operation for CloseConnections {
     const NAME: &str = "s2s.close";
     const ROUTE: Route = Route::delete("/s2s/{domain}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ClosedConnections;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -255,6 +258,7 @@ impl Operation for BlockDomain {
     const NAME: &str = "s2s.block";
     const ROUTE: Route = Route::put("/s2s/{domain}/blocked");
     const NEEDS: Needs = Block::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -282,6 +286,7 @@ impl Operation for UnblockDomain {
     const NAME: &str = "s2s.unblock";
     const ROUTE: Route = Route::delete("/s2s/{domain}/blocked");
     const NEEDS: Needs = RemoveFromBlocklist::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -48,6 +48,7 @@ impl Operation for ListMembers {
     const NAME: &str = "group.members.list";
     const ROUTE: Route = Route::get("/groups/{host}/{group}/members");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = MemberPage;
 
     async fn run(self, cx: Call<'_>) -> Result<MemberPage, OpsError> {
@@ -80,6 +81,7 @@ pub struct ListGroupsOfAccount {
 impl Operation for ListGroupsOfAccount {
     const NAME: &str = "account.groups";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
@@ -133,6 +135,7 @@ impl Operation for AddMembers {
     const NAME: &str = "group.members.add";
     const ROUTE: Route = Route::post("/groups/{host}/{group}/members").body("NewMembers");
     const NEEDS: Needs = Needs::Members;
+    const EFFECTS: &[Effect] = &[];
     type Output = AddedMembers;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -305,6 +308,7 @@ impl Operation for RemoveMember {
     const NAME: &str = "group.members.remove";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}/members/{jid}");
     const NEEDS: Needs = Needs::Members;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -340,6 +344,7 @@ impl Operation for GrantGroupAdmin {
     const NAME: &str = "group.admin.grant";
     const ROUTE: Route = Route::put("/groups/{host}/{group}/admins/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -366,6 +371,7 @@ impl Operation for RevokeGroupAdmin {
     const NAME: &str = "group.admin.revoke";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}/admins/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -99,6 +99,7 @@ impl Operation for ListGroups {
     const NAME: &str = "group.list";
     const ROUTE: Route = Route::get("/groups");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = GroupPage;
 
     async fn run(self, cx: Call<'_>) -> Result<GroupPage, OpsError> {
@@ -129,6 +130,7 @@ impl Operation for ShowGroup {
     const NAME: &str = "group.show";
     const ROUTE: Route = Route::get("/groups/{host}/{group}");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
@@ -160,6 +162,7 @@ impl Operation for CreateGroup {
         .body("NewGroup")
         .success(Success::Created("/groups/{host}/{name}"));
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -209,6 +212,7 @@ impl Operation for ChangeGroup {
     const NAME: &str = "group.change";
     const ROUTE: Route = Route::put("/groups/{host}/{group}").body("GroupChange");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -254,6 +258,7 @@ impl Operation for ShareGroup {
     const NAME: &str = "group.share";
     const ROUTE: Route = Route::put("/groups/{host}/{group}/sharing").body("Sharing");
     const NEEDS: Needs = ChangeGroup::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -295,6 +300,7 @@ impl Operation for DeleteGroup {
     const NAME: &str = "group.delete";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -77,6 +77,7 @@ impl Operation for ImportRecords {
     const NAME: &str = "import.records";
     const ROUTE: Route = Route::post("/import/records").body("ImportedData").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = ImportedRecords;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -36,6 +36,7 @@ pub struct StartImport {
 impl Operation for StartImport {
     const NAME: &str = "import.start";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -78,6 +79,7 @@ pub struct ShowImport;
 impl Operation for ShowImport {
     const NAME: &str = "import.show";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Option<ImportState>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -92,6 +94,7 @@ pub struct StopImport;
 impl Operation for StopImport {
     const NAME: &str = "import.stop";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

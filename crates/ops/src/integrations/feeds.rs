@@ -49,6 +49,7 @@ impl Operation for ReadFeed {
     const NAME: &str = "feed.read";
     const ROUTE: Route = Route::get("/feeds/{name}/events");
     const NEEDS: Needs = Needs::Program;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = FeedPage;
 
     async fn run(self, cx: Call<'_>) -> Result<FeedPage, OpsError> {
@@ -94,6 +95,7 @@ impl Operation for StreamFeed {
     const NAME: &str = "feed.stream";
     const ROUTE: Route = Route::get("/feeds/{name}/stream").header("Last-Event-ID", "after");
     const NEEDS: Needs = Needs::Program;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = Download;
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {

@@ -7,7 +7,7 @@ use crate::{operation::prelude::*, parse_time};
 
 macro_rules! kind {
     (
-        $noun:literal, $settings:ident;
+        $noun:literal, $settings:ident, [$($effect:ident),*];
         $(#[doc = $list_doc:tt])+ $list:ident -> $output:ident { $plural:ident: $entry:ident }
         $(#[doc = $set_doc:tt])+ $set:ident $(with $new_secret:ident)?;
         $(#[doc = $remove_doc:tt])+ $remove:ident;
@@ -43,6 +43,7 @@ macro_rules! kind {
             const NAME: &str = concat!($noun, ".list");
             const ROUTE: Route = Route::get(concat!("/", $noun, "s"));
             const NEEDS: Needs = Needs::Login;
+            const EFFECTS: &[Effect] = &[];
             type Output = $output;
 
             async fn run(self, cx: Call<'_>) -> Result<$output, OpsError> {
@@ -75,6 +76,7 @@ macro_rules! kind {
             const NAME: &str = concat!($noun, ".set");
             const ROUTE: Route = Route::put(concat!("/", $noun, "s/{name}")).body(concat!("New", stringify!($entry)));
             const NEEDS: Needs = Needs::Change;
+            const EFFECTS: &[Effect] = &[$(Effect::$effect),*];
             type Output = SavedIntegration;
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -106,6 +108,7 @@ macro_rules! kind {
             const NAME: &str = concat!($noun, ".remove");
             const ROUTE: Route = Route::delete(concat!("/", $noun, "s/{name}"));
             const NEEDS: Needs = Needs::Change;
+            const EFFECTS: &[Effect] = &[];
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -142,6 +145,7 @@ macro_rules! resend {
             const NAME: &str = concat!($noun, ".resend");
             const ROUTE: Route = Route::post(concat!("/", $noun, "s/{name}/resend")).optional_body(stringify!($resend));
             const NEEDS: Needs = Needs::Change;
+            const EFFECTS: &[Effect] = &[];
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -163,7 +167,7 @@ macro_rules! resend {
 }
 
 kind! {
-    "webhook", WebhookSettings;
+    "webhook", WebhookSettings, [RevealsContent, RevealsMetadata, LastingAccess, Outbound];
     /// List the webhooks, with their delays and failures.
     ListWebhooks -> WebhookList { webhooks: Webhook }
     /// Add a webhook and show the key for its signatures, or replace all settings of one.
@@ -179,7 +183,7 @@ resend! {
 }
 
 kind! {
-    "feed", Subscription;
+    "feed", Subscription, [RevealsContent, RevealsMetadata, LastingAccess];
     /// List the feeds, with their delays.
     ListFeeds -> FeedList { feeds: Feed }
     /// Add a feed, or replace all settings of one. It has the events from now on.
@@ -195,7 +199,7 @@ resend! {
 }
 
 kind! {
-    "hook", HookSettings;
+    "hook", HookSettings, [RevealsContent, LastingAccess, Outbound];
     /// List the hooks, with their failures.
     ListHooks -> HookList { hooks: Hook }
     /// Add a hook and show the key for its signatures, or replace all settings of one.
@@ -205,7 +209,7 @@ kind! {
 }
 
 kind! {
-    "rule", RuleSettings;
+    "rule", RuleSettings, [];
     /// List the rules, with their hits.
     ListRules -> RuleList { rules: Rule }
     /// Add a rule, or replace all settings of one.

@@ -44,6 +44,7 @@ impl Operation for ListRoomWebhooks {
     const NAME: &str = "room.webhook.list";
     const ROUTE: Route = Route::get("/rooms/{room}/webhooks");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomWebhookList;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomWebhookList, OpsError> {
@@ -91,6 +92,7 @@ impl Operation for AddRoomWebhook {
     const NAME: &str = "room.webhook.add";
     const ROUTE: Route = Route::put("/rooms/{room}/webhooks/{name}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomWebhookAddress;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -156,6 +158,7 @@ impl Operation for RemoveRoomWebhook {
     const NAME: &str = "room.webhook.remove";
     const ROUTE: Route = Route::delete("/rooms/{room}/webhooks/{name}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -186,6 +189,7 @@ pub struct PostToRoom {
 impl Operation for PostToRoom {
     const NAME: &str = "room.webhook.post";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn run(mut self, cx: Call<'_>) -> Result<(), OpsError> {

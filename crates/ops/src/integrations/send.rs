@@ -86,6 +86,7 @@ impl Operation for SendMessage {
         .body("NewMessage")
         .header("Idempotency-Key", "idempotency_key");
     const NEEDS: Needs = Needs::Program;
+    const EFFECTS: &[Effect] = &[];
     type Output = SentMessage;
 
     /// The messages of a bot's own account are no operations of an administrator.

@@ -108,6 +108,7 @@ impl Operation for ListInvitations {
     const NAME: &str = "invitation.list";
     const ROUTE: Route = Route::get("/invitations");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = InvitationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<InvitationPage, OpsError> {
@@ -168,6 +169,7 @@ impl Operation for CreateInvitation {
         .body("NewInvitation")
         .success(Success::Created("/invitations/{id}"));
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = CreatedInvitation;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -229,6 +231,7 @@ pub struct InviteContact;
 impl Operation for InviteContact {
     const NAME: &str = "invitation.contact";
     const NEEDS: Needs = Needs::Account;
+    const EFFECTS: &[Effect] = &[];
     type Output = CreatedInvitation;
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
@@ -268,6 +271,7 @@ impl Operation for RevokeInvitation {
     const NAME: &str = "invitation.revoke";
     const ROUTE: Route = Route::delete("/invitations/{id}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -304,6 +308,7 @@ impl Operation for CreatePasswordLink {
     const NAME: &str = "invitation.password";
     const ROUTE: Route = Route::post("/accounts/{jid}/password-link").success(Success::Created("/invitations/{id}"));
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = CreatedInvitation;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -351,6 +356,7 @@ impl Operation for MailPasswordLink {
     const NAME: &str = "invitation.password.mail";
     const ROUTE: Route = Route::post("/accounts/{jid}/password-link/mail");
     const NEEDS: Needs = CreatePasswordLink::NEEDS;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SentPasswordLink;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -385,6 +391,7 @@ pub(crate) struct MailResetLink {
 impl Operation for MailResetLink {
     const NAME: &str = "invitation.password.reset";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

@@ -45,11 +45,13 @@ pub struct InvitationSettings {
     /// People invited by a user can create an account here. If off, users can invite only people who already have an
     /// account, here or on another server.
     #[property("invitations.by_users", "Users can invite new people")]
+    #[effects(none)]
     pub users_may_invite: bool,
     /// After this many days, the invitation can no longer be used.
     #[property(
         "invitations.valid_days", "Invitations by users expire after", range = 1..=super::INVITATION_DAYS_MAX as i64
     )]
+    #[effects(none)]
     #[default(7)]
     pub user_days: u32,
 }

@@ -19,6 +19,7 @@ pub struct SetNames {
 impl Operation for SetNames {
     const NAME: &str = "account.names";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -61,6 +62,7 @@ pub struct ReadVcard {
 impl Operation for ReadVcard {
     const NAME: &str = "account.vcard.read";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Option<Element>;
 
     async fn run(self, cx: Call<'_>) -> Result<Option<Element>, OpsError> {
@@ -82,6 +84,7 @@ pub struct ReplaceVcard {
 impl Operation for ReplaceVcard {
     const NAME: &str = "account.vcard.replace";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -115,6 +118,7 @@ pub struct PutContact {
 impl Operation for PutContact {
     const NAME: &str = "account.contact.put";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -150,6 +154,7 @@ pub struct ListValues {
 impl Operation for ListValues {
     const NAME: &str = "value.list";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<(String, String)>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -171,6 +176,7 @@ pub struct ListValuesOfAccounts {
 impl Operation for ListValuesOfAccounts {
     const NAME: &str = "value.list.accounts";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<[String; 3]>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -194,6 +200,7 @@ pub struct SetValues {
 impl Operation for SetValues {
     const NAME: &str = "value.set";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -36,6 +36,7 @@ const CALLER: &str = "Openfire API";
 
 /// Settings of the REST paths of Openfire.
 #[derive(Debug, Clone, Properties)]
+#[effects(LastingAccess, FullControl)]
 pub struct OpenfireApiSettings {
     /// Programs written for Openfire's REST API plugin can use /plugins/restapi/v1 at the console's address.
     #[property("openfire_api.enabled", "Enable the Openfire REST API")]

@@ -40,6 +40,7 @@ impl Operation for ReadRoom {
     const NAME: &str = "room.read";
     // Whoever has this role could change the password, too.
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomDetails;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomDetails, OpsError> {
@@ -78,6 +79,7 @@ pub struct SetSubject {
 impl Operation for SetSubject {
     const NAME: &str = "room.subject";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -113,6 +115,7 @@ pub struct HistoryMessage {
 impl Operation for ReadHistory {
     const NAME: &str = "room.history";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = Vec<HistoryMessage>;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -158,6 +161,7 @@ pub struct InviteToRoom {
 impl Operation for InviteToRoom {
     const NAME: &str = "room.invite";
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

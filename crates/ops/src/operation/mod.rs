@@ -24,7 +24,7 @@ pub use fields::{time, timestamp};
 pub use page::{PAGE_MAX, Page, cut_page};
 pub use route::{Body, Method, Route, Success};
 
-use crate::{Actor, Needs, OpsError, Services, audit::Entry};
+use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 
 /// The names that a file with operations needs.
 pub(crate) mod prelude {
@@ -42,7 +42,7 @@ pub(crate) mod prelude {
         fields::{in_future, parse_id, read_time, time},
         or_dash, time_text, yes_or_no,
     };
-    pub(crate) use crate::{Actor, Needs, OpsError, Services, audit::Entry};
+    pub(crate) use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 }
 
 /// Something that an administrator can do. The type is the request.
@@ -58,6 +58,8 @@ pub trait Operation: Sized + Send + Sync + 'static {
     const ROUTE: Route = Route::NONE;
     /// The role that the actor needs. `run` checks what depends on the request, such as the host.
     const NEEDS: Needs;
+    /// Every effect that a request can have. Operations that this one calls are authorised separately.
+    const EFFECTS: &[Effect];
     /// The result.
     type Output: Send;
 

@@ -38,6 +38,8 @@ impl Operation for SetProperty {
     const NAME: &str = "property.set";
     const ROUTE: Route = Route::put("/properties/{name}").body("NewValue").query(&["confirmed"]);
     const NEEDS: Needs = Needs::Owner;
+    // Each property declares its own effects, which `write` authorises.
+    const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -101,6 +103,8 @@ impl Operation for UnsetProperty {
     const NAME: &str = "property.unset";
     const ROUTE: Route = Route::delete("/properties/{name}");
     const NEEDS: Needs = Needs::Owner;
+    // Each property declares its own effects, which `write` authorises.
+    const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -143,6 +147,8 @@ impl Operation for SetProperties {
     const NAME: &str = "property.set-all";
     const ROUTE: Route = Route::put("/settings").body("NewValues");
     const NEEDS: Needs = Needs::Owner;
+    // Each property declares its own effects, which `write` authorises.
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

@@ -50,6 +50,7 @@ impl Operation for ListPropertyChanges {
     const NAME: &str = "property.history";
     const ROUTE: Route = Route::get("/history");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ChangePage;
 
     async fn run(self, cx: Call<'_>) -> Result<ChangePage, OpsError> {
@@ -81,6 +82,8 @@ impl Operation for UndoPropertyChange {
     const NAME: &str = "property.undo";
     const ROUTE: Route = Route::post("/history/{change}/undo");
     const NEEDS: Needs = Needs::Owner;
+    // Each property declares its own effects, which `write` authorises.
+    const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

@@ -131,6 +131,7 @@ impl Operation for ListProperties {
     const NAME: &str = "property.list";
     const ROUTE: Route = Route::get("/properties");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = PropertyList;
 
     async fn run(self, cx: Call<'_>) -> Result<PropertyList, OpsError> {
@@ -175,6 +176,7 @@ impl Operation for ShowProperty {
     const NAME: &str = "property.get";
     const ROUTE: Route = Route::get("/properties/{name}");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {

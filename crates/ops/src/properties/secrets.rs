@@ -18,6 +18,7 @@ impl Operation for EncryptProperty {
     const NAME: &str = "property.encrypt";
     const ROUTE: Route = Route::post("/properties/{name}/encrypt");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -20,6 +20,7 @@ impl Operation for ListRoomAdministrators {
     const NAME: &str = "room.administrators.list";
     const ROUTE: Route = Route::get("/room-administrators");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomAdministrators;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomAdministrators, OpsError> {
@@ -47,6 +48,7 @@ impl Operation for AddRoomAdministrators {
     const NAME: &str = "room.administrators";
     const ROUTE: Route = Route::put("/room-administrators/{host}/{group}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -79,6 +81,7 @@ impl Operation for RemoveRoomAdministrators {
     const NAME: &str = "room.administrators";
     const ROUTE: Route = Route::delete("/room-administrators/{host}/{group}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -66,6 +66,7 @@ impl Operation for ListAffiliations {
     const NAME: &str = "room.affiliation.list";
     const ROUTE: Route = Route::get("/rooms/{room}/affiliations");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = AffiliationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<AffiliationPage, OpsError> {
@@ -109,6 +110,7 @@ impl Operation for SetAffiliation {
     const NAME: &str = "room.affiliation";
     const ROUTE: Route = Route::put("/rooms/{room}/affiliations/{address}").body("NewAffiliation");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -167,6 +169,7 @@ impl Operation for ListRoomGroups {
     const NAME: &str = "room.affiliation.groups";
     const ROUTE: Route = Route::get("/rooms/{room}/groups");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomGroupList;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomGroupList, OpsError> {
@@ -207,6 +210,7 @@ impl Operation for SetRoomGroup {
     const NAME: &str = "room.group";
     const ROUTE: Route = Route::put("/rooms/{room}/groups/{group}").body("NewGroupAffiliation");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -72,6 +72,7 @@ impl Operation for ShowRoomSettings {
     const NAME: &str = "room.settings";
     const ROUTE: Route = Route::get("/rooms/{room}/settings");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomSettings;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomSettings, OpsError> {
@@ -107,6 +108,7 @@ impl Operation for ConfigureRoom {
     const NAME: &str = "room.configure";
     const ROUTE: Route = Route::put("/rooms/{room}/settings").body("RoomSettingsChange");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomSettings;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -140,6 +142,7 @@ impl Operation for CreateRoom {
         .body("NewRoom")
         .success(Success::Created("/rooms/{jid}"));
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Room;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -184,6 +187,7 @@ impl Operation for DestroyRoom {
     const NAME: &str = "room.destroy";
     const ROUTE: Route = Route::delete("/rooms/{room}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

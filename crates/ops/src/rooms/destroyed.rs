@@ -40,6 +40,7 @@ impl Operation for ListDestroyedRooms {
     const NAME: &str = "room.destroyed";
     const ROUTE: Route = Route::get("/destroyed-rooms");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = DestroyedRoomPage;
 
     async fn run(self, cx: Call<'_>) -> Result<DestroyedRoomPage, OpsError> {
@@ -86,6 +87,7 @@ impl Operation for ReleaseRoom {
     const NAME: &str = "room.release";
     const ROUTE: Route = Route::delete("/destroyed-rooms/{room}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

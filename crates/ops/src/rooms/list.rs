@@ -91,6 +91,7 @@ impl Operation for ListRooms {
     const NAME: &str = "room.list";
     const ROUTE: Route = Route::get("/rooms");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomPage;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomPage, OpsError> {
@@ -225,6 +226,7 @@ impl Operation for ShowRoom {
     const NAME: &str = "room.show";
     const ROUTE: Route = Route::get("/rooms/{room}");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Room;
 
     async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
@@ -244,6 +246,7 @@ pub struct ListRoomDomains {
 impl Operation for ListRoomDomains {
     const NAME: &str = "room.domains";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {

@@ -29,6 +29,7 @@ impl Operation for ShowRoomArchive {
     const NAME: &str = "room.archive.show";
     const ROUTE: Route = Route::get("/rooms/{room}/archive");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomArchive;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomArchive, OpsError> {
@@ -54,6 +55,7 @@ impl Operation for SearchRoomArchive {
     const NAME: &str = "room.archive.search";
     const ROUTE: Route = Route::post("/rooms/{room}/archive/search").body("MessageSearch");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ArchivePage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -77,6 +79,7 @@ impl Operation for DeleteRoomArchive {
     const NAME: &str = "room.archive.delete";
     const ROUTE: Route = Route::delete("/rooms/{room}/archive");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = DeletedArchive;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -114,6 +117,7 @@ impl Operation for RetractMessage {
     const NAME: &str = "room.message.retract";
     const ROUTE: Route = Route::delete("/rooms/{room}/archive/{message}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

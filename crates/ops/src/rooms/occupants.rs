@@ -39,6 +39,7 @@ impl Operation for ListOccupants {
     const NAME: &str = "room.occupants";
     const ROUTE: Route = Route::get("/rooms/{room}/occupants");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = OccupantList;
 
     async fn run(self, cx: Call<'_>) -> Result<OccupantList, OpsError> {
@@ -91,6 +92,7 @@ impl Operation for KickOccupant {
     const NAME: &str = "room.kick";
     const ROUTE: Route = Route::delete("/rooms/{room}/occupants/{nick}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

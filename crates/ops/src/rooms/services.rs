@@ -48,6 +48,7 @@ impl Operation for ListRoomServices {
     const NAME: &str = "room.service.list";
     const ROUTE: Route = Route::get("/hosts/{host}/room-services");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = RoomServiceList;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomServiceList, OpsError> {
@@ -111,6 +112,7 @@ impl Operation for SetRoomService {
     const ROUTE: Route = Route::put("/hosts/{host}/room-services/{subdomain}").body("RoomServiceChange");
     // It takes a domain, which another host or a component might need.
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -155,6 +157,7 @@ impl Operation for RemoveRoomService {
     const NAME: &str = "room.service.remove";
     const ROUTE: Route = Route::delete("/hosts/{host}/room-services/{subdomain}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -55,6 +55,7 @@ impl Operation for SearchVisits {
     const NAME: &str = "room.visits.search";
     const ROUTE: Route = Route::post("/rooms/{room}/visits/search").body("NewVisitSearch");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsMetadata];
     type Output = VisitPage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -124,6 +125,7 @@ pub struct PastRoom {
 impl Operation for FindPastRooms {
     const NAME: &str = "room.past.find";
     const NEEDS: Needs = SearchVisits::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Vec<PastRoom>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<PastRoom>, OpsError> {

@@ -56,10 +56,12 @@ pub struct SelfServiceSettings {
     /// Whether there is a page at /account, on the listeners for web clients. Users manage their devices and their password
     /// there. The chat page needs it for single sign-on, and to open without a second login.
     #[property("http.account_page", "Offer a page for users")]
+    #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
     /// Users get a link at the email address in their vCard. Requires a mail server. Never applies to administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
+    #[effects(LastingAccess)]
     #[default(true)]
     pub allows_reset: bool,
     /// Whether users may change their password, as in their chat clients.

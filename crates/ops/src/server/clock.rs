@@ -27,6 +27,7 @@ impl Operation for ShowClock {
     const NAME: &str = "clock.show";
     const ROUTE: Route = Route::get("/clock");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ClockReport;
 
     async fn run(self, cx: Call<'_>) -> Result<ClockReport, OpsError> {
@@ -76,6 +77,7 @@ impl Operation for ConfirmClock {
     const NAME: &str = "clock.confirm";
     const ROUTE: Route = Route::post("/clock/confirm").body("ClockConfirmation");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

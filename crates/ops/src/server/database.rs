@@ -23,6 +23,7 @@ pub struct DatabaseInfo {
 impl Operation for ShowDatabase {
     const NAME: &str = "database.show";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = DatabaseInfo;
 
     async fn run(self, cx: Call<'_>) -> Result<DatabaseInfo, OpsError> {
@@ -40,6 +41,7 @@ pub struct DatabaseSettings {
     /// Database statements that take at least this many milliseconds, including the wait for a connection, are listed
     /// as slow on the console's database page.
     #[property("database.slow_statement_ms", "Database statements count as slow after", range = 1..=60_000)]
+    #[effects(none)]
     #[default(500)]
     pub slow_statement_ms: u32,
 }

@@ -56,6 +56,7 @@ impl Operation for ListJobs {
     const NAME: &str = "job.list";
     const ROUTE: Route = Route::get("/jobs");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = JobList;
 
     async fn run(self, cx: Call<'_>) -> Result<JobList, OpsError> {

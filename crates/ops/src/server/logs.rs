@@ -191,6 +191,7 @@ pub struct ReadLog {
 impl Operation for ReadLog {
     const NAME: &str = "log.read";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = LogPage;
 
     async fn run(self, cx: Call<'_>) -> Result<LogPage, OpsError> {
@@ -218,6 +219,7 @@ pub struct SetLogLevel {
 impl Operation for SetLogLevel {
     const NAME: &str = "log.level";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -15,6 +15,7 @@ impl Operation for TestMail {
     const NAME: &str = "mail.test";
     const ROUTE: Route = Route::post("/mail/test").body("MailTest");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -74,6 +74,7 @@ pub struct MissingLog {
 impl Operation for ReadLogs {
     const NAME: &str = "log.read-all";
     const NEEDS: Needs = ReadLog::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = MergedLog;
 
     async fn run(self, cx: Call<'_>) -> Result<MergedLog, OpsError> {
@@ -285,6 +286,7 @@ impl Operation for ListLogLines {
     const NAME: &str = "log.list";
     const ROUTE: Route = Route::get("/logs");
     const NEEDS: Needs = ReadLog::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = LatestLines;
 
     async fn run(self, cx: Call<'_>) -> Result<LatestLines, OpsError> {

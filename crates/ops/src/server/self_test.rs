@@ -23,11 +23,13 @@ pub struct SelfTestSettings {
     /// Time between two self-tests, in which the server logs in to itself as a user would. It is five minutes at least. 0
     /// turns the regular test and its warnings off.
     #[property("self_test.interval_secs", "Self-test every", range = 0..=604_800)]
+    #[effects(none)]
     #[default(3600)]
     pub interval_secs: u32,
     /// A proxy ends the TLS connections of chat clients, with a certificate of its own. The self-test then accepts every
     /// trusted certificate for the host, and cannot notice an interception that has one.
     #[property("self_test.expects_proxy", "A proxy ends TLS for chat clients")]
+    #[effects(none)]
     pub expects_proxy: bool,
 }
 
@@ -127,6 +129,7 @@ impl Operation for ReadSelfTest {
     const NAME: &str = "self-test.show";
     const ROUTE: Route = Route::get("/self-test");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = SelfTest;
 
     async fn run(self, cx: Call<'_>) -> Result<SelfTest, OpsError> {
@@ -145,6 +148,7 @@ impl Operation for RunSelfTest {
     const ROUTE: Route = Route::post("/self-test");
     // It replaces the last result, which may be the only sign of an interception.
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SelfTest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

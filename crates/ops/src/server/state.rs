@@ -87,6 +87,7 @@ impl Operation for ShowServer {
     const NAME: &str = "server.show";
     const ROUTE: Route = Route::get("/server");
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = Server;
 
     async fn run(self, cx: Call<'_>) -> Result<Server, OpsError> {

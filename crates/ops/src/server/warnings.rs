@@ -57,6 +57,7 @@ pub struct ReadWarnings;
 impl Operation for ReadWarnings {
     const NAME: &str = "warning.read";
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = WarningList;
 
     async fn run(self, cx: Call<'_>) -> Result<WarningList, OpsError> {
@@ -108,6 +109,7 @@ impl Operation for ListWarnings {
     const NAME: &str = "warning.list";
     const ROUTE: Route = Route::get("/warnings");
     const NEEDS: Needs = ReadWarnings::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = DescribedWarnings;
 
     async fn run(self, cx: Call<'_>) -> Result<DescribedWarnings, OpsError> {
@@ -167,6 +169,7 @@ impl Operation for CheckAgain {
     const NAME: &str = "warning.check";
     const ROUTE: Route = Route::post("/warnings/check");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -198,6 +201,7 @@ impl Operation for DismissWarning {
     const NAME: &str = "warning.dismiss";
     const ROUTE: Route = Route::put("/warnings/{warning}/dismissed");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -221,6 +225,7 @@ impl Operation for RestoreWarning {
     const NAME: &str = "warning.restore";
     const ROUTE: Route = Route::delete("/warnings/{warning}/dismissed");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {

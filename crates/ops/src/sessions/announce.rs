@@ -57,6 +57,7 @@ impl Operation for Announce {
     const NAME: &str = "session.announce";
     const ROUTE: Route = Route::post("/announcements").body("NewAnnouncement");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Announced;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

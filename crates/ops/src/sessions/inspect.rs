@@ -86,6 +86,7 @@ pub struct InspectSession {
 impl Operation for InspectSession {
     const NAME: &str = "session.inspect";
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -122,6 +123,7 @@ pub struct EndInspection {
 impl Operation for EndInspection {
     const NAME: &str = "session.inspect.end";
     const NEEDS: Needs = InspectSession::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -145,6 +147,7 @@ pub struct ReadInspection {
 impl Operation for ReadInspection {
     const NAME: &str = "session.inspect.read";
     const NEEDS: Needs = InspectSession::NEEDS;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = Inspected;
 
     async fn run(self, cx: Call<'_>) -> Result<Inspected, OpsError> {

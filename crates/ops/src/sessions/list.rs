@@ -64,6 +64,7 @@ impl Operation for ListSessions {
     const NAME: &str = "session.list";
     const ROUTE: Route = Route::get("/sessions");
     const NEEDS: Needs = FilterSessions::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = SessionPage;
 
     async fn run(self, cx: Call<'_>) -> Result<SessionPage, OpsError> {
@@ -119,6 +120,7 @@ pub struct FilterSessions {
 impl Operation for FilterSessions {
     const NAME: &str = "session.filter";
     const NEEDS: Needs = Needs::Login;
+    const EFFECTS: &[Effect] = &[];
     type Output = SessionPage;
 
     async fn run(self, cx: Call<'_>) -> Result<SessionPage, OpsError> {
@@ -141,6 +143,7 @@ pub struct ShowSession {
 impl Operation for ShowSession {
     const NAME: &str = "session.show";
     const NEEDS: Needs = FilterSessions::NEEDS;
+    const EFFECTS: &[Effect] = &[];
     type Output = Session;
 
     async fn run(self, cx: Call<'_>) -> Result<Session, OpsError> {
@@ -186,6 +189,7 @@ impl Operation for CloseSessions {
     const NAME: &str = "session.close";
     const ROUTE: Route = Route::delete("/sessions/{jid}");
     const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
     type Output = Closed;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

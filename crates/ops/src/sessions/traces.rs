@@ -120,6 +120,7 @@ impl Operation for TraceMessages {
     const NAME: &str = "message.trace";
     const ROUTE: Route = Route::post("/traces/search").body("MessageTraceSearch");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsMetadata];
     type Output = MessageTraces;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

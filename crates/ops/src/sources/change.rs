@@ -51,6 +51,7 @@ impl Operation for SetSource {
     const NAME: &str = "source.set";
     const ROUTE: Route = Route::put("/sources/{host}/{name}").body("SourceChange");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -88,6 +89,7 @@ impl Operation for TestSource {
     const NAME: &str = "source.test";
     const ROUTE: Route = Route::post("/sources/{host}/{name}/test").optional_body("SourceTest");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = SourceReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -119,6 +121,7 @@ impl Operation for RemoveSource {
     const NAME: &str = "source.remove";
     const ROUTE: Route = Route::delete("/sources/{host}/{name}");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

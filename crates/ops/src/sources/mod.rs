@@ -73,6 +73,7 @@ impl Operation for ListSources {
     const NAME: &str = "source.list";
     const ROUTE: Route = Route::get("/sources");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = SourceList;
 
     async fn run(self, cx: Call<'_>) -> Result<SourceList, OpsError> {
@@ -142,6 +143,7 @@ impl Operation for ShowSource {
     const NAME: &str = "source.show";
     const ROUTE: Route = Route::get("/sources/{host}/{name}");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = Source;
 
     async fn run(self, cx: Call<'_>) -> Result<Source, OpsError> {
@@ -189,6 +191,7 @@ impl Operation for CompareSource {
     const NAME: &str = "source.compare";
     const ROUTE: Route = Route::post("/sources/{host}/{name}/compare");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = Comparison;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

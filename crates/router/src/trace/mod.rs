@@ -33,6 +33,7 @@ pub(crate) use writer::Writer;
 
 /// Settings of traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct TraceSettings {
     /// A trace records the path of a message, but not its text. 0 turns tracing off and deletes existing traces.
     #[property("trace.keep_days", "Keep message traces for", range = 0..=90)]

@@ -28,6 +28,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// Hearth posts its requests to this address as JSON.
     #[property("url", "Address of the service", text = URL)]

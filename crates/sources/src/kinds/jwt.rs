@@ -24,6 +24,7 @@ pub(super) const KIND: Kind = Kind {
 
 #[derive(Properties)]
 #[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
+#[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// The iss claim of the tokens, such as https://app.example.org. The issuer's keys are found at this address
     /// through OpenID Connect Discovery.

@@ -27,6 +27,7 @@ pub(super) const KIND: Kind = Kind {
 
 #[derive(Properties)]
 #[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
+#[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// Such as https://login.example.org/realms/staff.
     #[property("issuer", "Address of the provider (issuer)", text = URL)]
@@ -39,6 +40,7 @@ struct Settings {
     client_secret: String,
     /// The login pages say "Log in with" and this name. Empty: the host name of the provider.
     #[property("label", "Name on the button", text = TEXT)]
+    #[effects(none)]
     label: String,
     /// Choose a claim that users cannot change themselves.
     #[property("name_claim", "Account name claim", text = TEXT)]

@@ -25,6 +25,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// Such as postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
     #[property("url", "Address of the database", text = URL)]

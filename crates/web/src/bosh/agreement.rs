@@ -7,6 +7,7 @@ use setting::Properties;
 
 /// Settings of BOSH sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
+#[effects(none)]
 pub struct BoshSettings {
     /// How long a request may wait for its response. Proxy timeouts must be longer than this. Clients may ask for a
     /// shorter time.

@@ -30,6 +30,7 @@ impl Operation for ExportAccount {
     const NAME: &str = "account.export.portable";
     const ROUTE: Route = Route::get("/export/{jid}").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -64,6 +65,7 @@ impl Operation for ImportArchive {
     const NAME: &str = "account.archive.import";
     const ROUTE: Route = Route::post("/import/{jid}/archive").body("NewArchive").local();
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[];
     type Output = ImportResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

@@ -13,6 +13,7 @@ impl Operation for ShowAcme {
     const NAME: &str = "certificate.acme.status";
     const ROUTE: Route = Route::get("/acme");
     const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
     type Output = AcmeOverview;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
@@ -46,6 +47,7 @@ pub struct AskAuthority {
 impl Operation for AskAuthority {
     const NAME: &str = "acme.requirements";
     const NEEDS: Needs = ChangeAcme::NEEDS;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = AcmeDirectory;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeDirectory, OpsError> {
@@ -78,6 +80,7 @@ impl Operation for ChangeAcme {
     const NAME: &str = "acme.turn-on";
     const ROUTE: Route = Route::put("/acme").body("AcmeChange");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = AcmeOverview;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -151,6 +154,7 @@ impl Operation for OrderCertificate {
     const NAME: &str = "acme.order";
     const ROUTE: Route = Route::post("/certificates/{host}/order");
     const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {

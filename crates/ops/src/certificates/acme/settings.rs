@@ -12,6 +12,7 @@ pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt
 
 /// Properties `acme.…`.
 #[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(Outbound)]
 pub struct AcmeSettings {
     /// Certificates are ordered from a certificate authority (RFC 8555) and renewed when a third of their lifetime is
     /// left. Nothing is ordered until somebody agrees to the authority's terms, so turn this on from the Certificates
@@ -21,6 +22,7 @@ pub struct AcmeSettings {
     /// The URL of the authority's ACME directory. Its web server must be trusted by the system's root certificates or
     /// by those in tls.trust.
     #[property("acme.directory_url", "Address of the certificate authority", text = DIRECTORY)]
+    #[effects(LastingAccess, Outbound)]
     #[default(LETS_ENCRYPT.to_owned())]
     pub directory: String,
     /// Optional. The authority reports problems to this address.

@@ -28,6 +28,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// For example, ldaps://ldap.example.org. If a server does not respond, the next one is used.
     #[property("url", "Addresses of the LDAP servers", list = URL)]

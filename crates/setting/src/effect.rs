@@ -1,0 +1,35 @@
+//! Security-relevant effects of operations and properties.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A security-relevant consequence of running an operation or changing a property.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    /// Reveals messages, files or published items, or redirects them.
+    RevealsContent,
+    /// Reveals message traffic: who wrote to whom, and when.
+    RevealsMetadata,
+    /// Creates privileged access, or weakens a safeguard, in a way that outlives the caller's credential.
+    /// Managing ordinary accounts does not count.
+    LastingAccess,
+    /// Exposes password keys or backups, or offers a way to log in as an owner, who can download them.
+    FullControl,
+    /// Makes the server connect to an address that an administrator chooses.
+    Outbound,
+}
+
+impl fmt::Display for Effect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RevealsContent => "reveals content",
+            Self::RevealsMetadata => "reveals metadata",
+            Self::LastingAccess => "creates lasting access",
+            Self::FullControl => "gives full control",
+            Self::Outbound => "makes outbound connections",
+        })
+    }
+}
