@@ -113,6 +113,9 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
     if route.is_local || !more.is_empty() {
         operation["description"] = format!("{local}{more}").trim().into();
     }
+    if !endpoint.effects.is_empty() {
+        operation["x-effects"] = json!(endpoint.effects);
+    }
     if let Some(body) = route.body {
         let content = json!({ "application/json": { "schema": reference(body.schema) } });
         operation["requestBody"] = json!({ "content": content, "required": !body.is_optional });

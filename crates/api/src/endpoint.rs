@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use ops::{Actor, Download, JsonOperation, Needs, Operation, Route, Services, Success, Table};
+use ops::{Actor, Download, Effect, JsonOperation, Needs, Operation, Route, Services, Success, Table};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{
@@ -32,6 +32,7 @@ pub struct Endpoint {
     pub route: Route,
     /// The role that the caller needs.
     pub needs: Needs,
+    pub(crate) effects: &'static [Effect],
     pub(crate) request: RequestSchema,
     pub(crate) content: Content,
     pub(crate) run: for<'a> fn(&'a Services, &'a Actor, Values) -> BoxFuture<'a, Result<Response, Problem>>,
@@ -90,6 +91,7 @@ impl Table for Endpoints {
         self.all.push(Endpoint {
             route: O::ROUTE,
             needs: O::NEEDS,
+            effects: O::EFFECTS,
             request: RequestSchema::of(&request, &self.schemas),
             content,
             run: |services, actor, values| {
@@ -106,6 +108,7 @@ impl Table for Endpoints {
         self.all.push(Endpoint {
             route: O::ROUTE,
             needs: O::NEEDS,
+            effects: O::EFFECTS,
             request: RequestSchema::of(&request, &self.schemas),
             content: Content::File(media_type),
             run: |services, actor, values| {

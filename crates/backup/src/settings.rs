@@ -65,9 +65,6 @@ pub struct BucketSettings {
 }
 
 impl BucketSettings {
-    /// Beginning of the names of these properties.
-    pub const PREFIX: &str = "backup.s3_";
-
     pub(crate) fn to_s3(&self) -> S3Settings {
         S3Settings {
             endpoint: self.endpoint.clone(),

@@ -44,6 +44,12 @@ impl EventTypes {
         Self(types.fold(0, |all, kind| all | 1 << *kind as u32))
     }
 
+    /// The set without the types that reveal who writes to whom.
+    #[must_use]
+    pub fn without_messages(self) -> Self {
+        Self(self.0 & !(Self::matching("message.*").0 | Self::matching("room.message").0))
+    }
+
     /// Whether the set has this type.
     #[must_use]
     pub fn contains(self, kind: EventType) -> bool {

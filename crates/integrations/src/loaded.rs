@@ -94,9 +94,7 @@ impl Integrations {
         }
         let subscriptions = webhooks.iter().map(|(stored, it)| (stored, &it.events));
         let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, it)| (stored, it)));
-        let filters: Vec<_> = subscriptions
-            .map(|(stored, it)| it.filter(stored.host.as_deref()))
-            .collect();
+        let filters: Vec<_> = subscriptions.map(|(stored, it)| it.filter(stored)).collect();
         let mut loaded = Loaded {
             versions,
             subscribers: filters.len(),

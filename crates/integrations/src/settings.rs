@@ -6,7 +6,7 @@ use limits::{Bound, Limit, Unit};
 use protocol::{Jid, stream::is_character};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use setting::Properties;
-use storage::IntegrationKind;
+use storage::{Integration, IntegrationKind};
 use text::{Text, text};
 use transport::Network;
 use url::{Host, Url};
@@ -62,6 +62,11 @@ pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
 
     /// Whether a program gets the texts of messages.
     fn reveals_texts(&self) -> bool {
+        false
+    }
+
+    /// Whether a program asks for message events. A broad pattern such as `*` includes them only for an owner.
+    fn reveals_metadata(&self, _is_of_owner: bool) -> bool {
         false
     }
 
@@ -261,12 +266,17 @@ pub const fn default_order() -> u32 {
 }
 
 impl Subscription {
-    /// The filter of a subscriber that is for this host, or for the whole server.
+    /// The filter of the webhook or feed that has this subscription. Only those of owners get message events.
     #[must_use]
-    pub fn filter(&self, host: Option<&str>) -> Filter {
+    pub fn filter(&self, stored: &Integration) -> Filter {
+        let types: EventTypes = self.types.iter().map(|pattern| EventTypes::matching(pattern)).collect();
         Filter {
-            types: self.types.iter().map(|pattern| EventTypes::matching(pattern)).collect(),
-            host: host.map(str::to_owned),
+            types: if stored.is_of_owner {
+                types
+            } else {
+                types.without_messages()
+            },
+            host: stored.host.clone(),
             addresses: self.addresses.iter().cloned().collect(),
             with_texts: self.texts,
         }
@@ -376,7 +386,7 @@ impl Conditions {
 impl Configuration for Subscription {
     const KIND: IntegrationKind = IntegrationKind::Feed;
 
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+    fn normalise(&mut self, _: Author<'_>) -> Result<(), Invalid> {
         normalise_all("types", &mut self.types, |name| match EventTypes::matching(name).0 {
             0 => Err(text!(
                 "{name} is not an event type. Examples: account.created, room.* or *."
@@ -390,12 +400,19 @@ impl Configuration for Subscription {
             let jid = address.parse::<Jid>().ok().filter(Jid::is_bare);
             jid.map(|jid| jid.to_string())
                 .ok_or_else(|| text!("{address} is neither an address nor a domain."))
-        })?;
-        require(!self.texts || author == Author::Owner, "texts", only_owners_reveal)
+        })
     }
 
     fn reveals_texts(&self) -> bool {
         self.texts
+    }
+
+    fn reveals_metadata(&self, is_of_owner: bool) -> bool {
+        self.types.iter().any(|pattern| {
+            let types = EventTypes::matching(pattern.trim());
+            let others = types.without_messages();
+            others != types && (is_of_owner || others == EventTypes::default())
+        })
     }
 }
 
@@ -417,6 +434,10 @@ impl Configuration for WebhookSettings {
     fn reveals_texts(&self) -> bool {
         self.events.texts
     }
+
+    fn reveals_metadata(&self, is_of_owner: bool) -> bool {
+        self.events.reveals_metadata(is_of_owner)
+    }
 }
 
 impl Configuration for HookSettings {
@@ -427,11 +448,6 @@ impl Configuration for HookSettings {
         require((100..=10_000).contains(&self.timeout_ms), "timeout_ms", || {
             text!("Choose from 100 to 10000 milliseconds.")
         })?;
-        require(
-            !self.reveals_texts() || author == Author::Owner,
-            "actions",
-            only_owners_reveal,
-        )?;
         self.conditions.normalise(author)
     }
 
@@ -469,10 +485,6 @@ impl Configuration for RuleSettings {
     fn conditions(&self) -> Option<&Conditions> {
         Some(&self.conditions)
     }
-}
-
-fn only_owners_reveal() -> Text {
-    text!("Only an owner can let a program read message text.")
 }
 
 fn require(is_valid: bool, field: &'static str, why: impl FnOnce() -> Text) -> Result<(), Invalid> {

@@ -57,7 +57,7 @@ impl Webhook {
     pub(crate) fn new(stored: &Integration, settings: &WebhookSettings, endpoint: Endpoint) -> Self {
         Self {
             stored: stored.clone(),
-            filter: settings.events.filter(stored.host.as_deref()),
+            filter: settings.events.filter(stored),
             batch: settings.batch.max(1) as usize,
             endpoint,
         }

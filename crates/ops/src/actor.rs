@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use protocol::Jid;
 use text::{Text, Translatable, text};
 
-use crate::{OpsError, integrations::Scope};
+use crate::{Effect, OpsError, integrations::Scope};
 
 /// A person or program that requests an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,12 +159,23 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor's rights do not expire. Otherwise a token could give rights that outlast it.
-    pub(crate) fn require_lasting(&self) -> Result<(), OpsError> {
-        match self.ends_at() {
-            Some(_) => Err(OpsError::TokenExpires),
-            None => Ok(()),
-        }
+    /// Checks that the actor may cause this effect. This is the only policy for operations and properties.
+    pub(crate) fn authorize(&self, effect: Effect) -> Result<(), OpsError> {
+        // A scoped token reaches only the feeds that an owner has named in its scopes.
+        let may_read = matches!(self.role(), Role::Owner | Role::Program { .. });
+        let (is_allowed, refusal) = match effect {
+            Effect::RevealsContent => (may_read, self.denied(text!("message content, which needs an owner"))),
+            Effect::RevealsMetadata => (may_read, self.denied(text!("message metadata, which needs an owner"))),
+            Effect::LastingAccess => (self.ends_at().is_none(), OpsError::TokenExpires),
+            Effect::FullControl => (
+                *self.role() == Role::Owner && !matches!(self, Self::Token { .. }),
+                self.denied(text!(
+                    "backups or owner access: an owner must use the console or the command line"
+                )),
+            ),
+            Effect::Outbound => (Needs::Change.allows(self.role()), self.denied(text!("the server"))),
+        };
+        is_allowed.then_some(()).ok_or(refusal)
     }
 
     pub(crate) fn denied(&self, what: Text) -> OpsError {

@@ -94,13 +94,11 @@ impl Call<'_> {
         }
     }
 
-    /// Checks permission to open an account, by a new password or by unlocking it. A token that expires cannot do that
-    /// to an administrator's account, whose role would outlast it.
-    pub(crate) async fn require_account_opening(self, account: &Account) -> Result<(), OpsError> {
-        if self.actor.ends_at().is_some() && self.is_administrator(account).await? {
-            return Err(OpsError::TokenExpires);
-        }
-        Ok(())
+    /// Whether opening an account, by a new password or by unlocking it, has this effect. That depends on its role.
+    pub(crate) async fn opening_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
+        let found = self.account_to_change(address).await?;
+        let role = self.storage.administrators().role(found.account.id).await?;
+        Ok(role.is_some_and(|role| effect != Effect::FullControl || role == storage::Role::Owner))
     }
 
     /// Whether the account has a role.

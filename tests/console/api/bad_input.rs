@@ -44,7 +44,7 @@ const ROWS: &[Row] = &[
     ("POST", "/accounts", J, r#"{"jid":"eve@nowhere.test","password":"x"}"#, 404, None, "has no host nowhere.test"),
     ("POST", "/accounts", J, r#"{"jid":"eve@localhost","password":""}"#, 422, Some("password"), ""),
     ("POST", "/accounts", J, r#"{"jid":"eve@localhost","password":"x"}"#, 422, Some("password"), "at least 8 characters"),
-    ("PUT", "/accounts/owner@localhost/password", J, r#"{"password":"long enough"}"#, 422, Some("password"), "at least 12 characters"),
+    ("PUT", "/accounts/chief@localhost/password", J, r#"{"password":"long enough"}"#, 422, Some("password"), "at least 12 characters"),
     ("PUT", "/accounts/alice@localhost/lock", J, r#"{"until":"tomorrow"}"#, 400, Some("until"), "is not a time"),
     ("PUT", "/accounts/alice@localhost/lock", J, r#"{"until":9}"#, 400, Some("until"), "invalid type"),
     ("PUT", "/accounts/alice@localhost/lock", J, r#"{"until":"2001-01-01T00:00:00Z"}"#, 422, Some("until"), "in the past"),

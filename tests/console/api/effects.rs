@@ -32,7 +32,8 @@ fn token_limits_hold_for_every_way_of_writing_a_property() -> Result<()> {
         ("openfire_api.secret", "x", [false, false]),
         ("mail.server", "evil.example", [false, false]),
         ("backup.directory", "/srv/web-client", [false, false]),
-        ("backup.s3_region", "elsewhere", [false, false]),
+        ("backup.s3_bucket", "mine", [false, false]),
+        ("sasl.certificate_accounts", "", [false, false]),
         ("http.public_url", "https://evil.example", [false, false]),
         ("console.second_factor", "required", [false, false]),
     ] {

@@ -34,3 +34,7 @@ fn prose(text: &str) -> String {
     let pieces: Vec<String> = text.split('`').enumerate().map(escape).collect();
     pieces.join("`").replace('|', "\\|")
 }
+
+fn effect_list(effects: &[ops::Effect]) -> String {
+    effects.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use testkit::snapshot;
 use tests::support::markdown::CHAPTERS;
 
-use super::{check_page, prose};
+use super::{check_page, effect_list, prose};
 
 const INTRODUCTION: &str = "\
 # REST requests
@@ -14,6 +14,9 @@ const INTRODUCTION: &str = "\
 All paths begin with `/api/v1`. [REST API and scripts](../api.md) explains tokens, pages and errors. The
 [OpenAPI description](openapi.json) has the parameters, bodies and responses of each request. Every server has it, too, at
 `/api/v1/openapi.json`.
+
+The last column lists the [effects](../api.md#what-a-token-cannot-do) that a request can have, depending on its parameters.
+Changing a property has the effects of [that property](properties.md).
 ";
 
 #[test]
@@ -30,13 +33,19 @@ fn snapshot() -> Result<()> {
         let resource = path.split('/').nth(1).unwrap_or_default();
         if resource != section {
             section = resource;
-            writeln!(page, "\n## /{section}\n\n| request | meaning |\n|---|---|")?;
+            writeln!(
+                page,
+                "\n## /{section}\n\n| request | meaning | effects |\n|---|---|---|"
+            )?;
         }
         for method in ["get", "post", "put", "delete"] {
             let text = |field: &str| operations[method][field].as_str();
             if let Some(summary) = text("summary") {
                 let meaning = prose(&format!("{summary} {}", text("description").unwrap_or_default()));
-                writeln!(page, "| `{} {path}` | {meaning} |", method.to_uppercase())?;
+                let effects: Option<Vec<ops::Effect>> =
+                    serde_json::from_value(operations[method]["x-effects"].clone())?;
+                let effects = effect_list(&effects.unwrap_or_default());
+                writeln!(page, "| `{} {path}` | {meaning} | {effects} |", method.to_uppercase())?;
             }
         }
     }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 use tests::support::process::Server;
 
-use super::{check_page, hearth, prose};
+use super::{check_page, effect_list, hearth, prose};
 
 const KEYS_INTRODUCTION: &str = "\
 # Configuration keys
@@ -74,6 +74,13 @@ fn snapshot_of_properties() -> Result<()> {
             "- Default: `{default}`\n- Allowed: {}",
             prose(&property.allowed.to_string())
         )?;
+        if !property.effects.is_empty() {
+            let effects = effect_list(&property.effects);
+            writeln!(page, "- [Effects](../api.md#what-a-token-cannot-do): {effects}")?;
+        }
+        if let Some(command) = &property.managed_by {
+            writeln!(page, "- It cannot be set directly. Use {command}.")?;
+        }
         if property.needs_restart {
             page.push_str("- A change needs a restart.\n");
         }

@@ -147,9 +147,13 @@ impl Operation for GrantRole {
         )
     }
 
+    async fn has_effect(&self, _: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        let role = self.role.with(self.host.as_deref())?;
+        Ok(effect != Effect::FullControl || role == Role::Owner)
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let role = self.role.with(self.host.as_deref())?;
-        cx.actor.require_lasting()?;
         let (account, stored) = (account_id(&cx.storage, &self.jid).await?, stored_role(cx, &role).await?);
         outcome(
             cx.storage

@@ -197,7 +197,6 @@ impl Operation for RemoveSecondFactor {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        cx.actor.require_lasting()?;
         let ((jid, _), account) = (account_address(&self.jid)?, account_id(&cx.storage, &self.jid).await?);
         if !cx.storage.second_factors().remove(account).await? {
             return Err(OpsError::NoSecondFactor(jid.to_string()));

@@ -37,9 +37,12 @@ impl Operation for SetPassword {
         Some(account_change(&self.jid))
     }
 
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        cx.opening_has_effect(&self.jid, effect).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        cx.require_account_opening(&account).await?;
         let (password, is_administrator) = (self.password.reveal(), cx.is_administrator(&account).await?);
         cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
         // Tokens and push registrations end, too: they were based on the old password.
@@ -113,6 +116,12 @@ impl Operation for LockAccount {
             false => account_change(&self.jid),
         };
         Some(entry.after(self.lock().to_string()))
+    }
+
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        // Replacing a lock with one that ends amounts to unlocking.
+        let may_shorten = self.until.is_some() && cx.account(&self.jid).await?.account.is_locked(cx.now());
+        Ok(may_shorten && cx.opening_has_effect(&self.jid, effect).await?)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Locked, OpsError> {
@@ -223,9 +232,12 @@ impl Operation for UnlockAccount {
         Some(account_change(&self.jid))
     }
 
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        cx.opening_has_effect(&self.jid, effect).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        cx.require_account_opening(&account).await?;
         // An account that waits for approval gets it.
         let is_open = end_waiting(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
         is_open.then_some(()).ok_or(OpsError::NoAccount(jid))

@@ -140,6 +140,10 @@ impl Operation for ApproveAccount {
         Some(account_change(&self.jid))
     }
 
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        cx.opening_has_effect(&self.jid, effect).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
         let is_approved = end_waiting(cx, found.account.id).await?;

@@ -209,6 +209,10 @@ impl Operation for SetPrivileges {
         Some(Entry::of(&self.domain).after(self.privileges.join(" ")))
     }
 
+    async fn has_effect(&self, _: Call<'_>, _: Effect) -> Result<bool, OpsError> {
+        Ok(!self.privileges.is_empty())
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let domain = prepared(&self.domain)?;
         if !cx
@@ -227,7 +231,6 @@ impl Operation for SetPrivileges {
             .filter(|it| !it.is_empty())
             .collect();
         if !words.is_empty() {
-            cx.actor.require_lasting()?;
             let is_below = |host: &String| domain.ends_with(&format!(".{host}"));
             if !words.iter().any(|word| word.starts_with("host:")) && !cx.domains().await?.iter().any(is_below) {
                 return Err(OpsError::invalid(

@@ -115,6 +115,17 @@ pub(super) fn entry<S: Configuration>(name: &str, host: Option<&str>, settings: 
     Entry::of(name).after(format!("{texts}for {host}: {json}"))
 }
 
+/// Whether settings that an actor with this role saves have `effect`.
+pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Effect) -> bool {
+    let reveals_metadata = settings.reveals_metadata(*role == Role::Owner);
+    match effect {
+        Effect::RevealsContent => settings.reveals_texts(),
+        Effect::RevealsMetadata => reveals_metadata,
+        Effect::LastingAccess => settings.reveals_texts() || reveals_metadata,
+        Effect::FullControl | Effect::Outbound => true,
+    }
+}
+
 pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Result<SavedIntegration, OpsError> {
     let Change {
         name,
@@ -148,6 +159,8 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     }
     // An owner who pauses the webhook of a host's administrator does not mean to let it into private networks.
     let stays_of_host = old.is_some_and(|old| !old.is_of_owner && old.host == host)
+        && !settings.reveals_texts()
+        && !settings.reveals_metadata(false)
         && host
             .as_deref()
             .is_some_and(|host| settings.clone().normalise(Author::Host(host)).is_ok());
@@ -156,9 +169,6 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     settings
         .normalise(author)
         .map_err(|it| OpsError::invalid(it.field, it.why))?;
-    if settings.reveals_texts() {
-        cx.actor.require_lasting()?;
-    }
     check_groups(cx, &settings).await?;
     if S::KIND == IntegrationKind::Feed && old.is_none() {
         let (scope, tokens) = (

@@ -52,6 +52,10 @@ impl Operation for ReadFeed {
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = FeedPage;
 
+    async fn has_effect(&self, cx: Call<'_>, _: Effect) -> Result<bool, OpsError> {
+        is_owners_feed(cx, &self.name).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<FeedPage, OpsError> {
         let reader = Reader::open(cx, &self.name, self.after.as_deref()).await?;
         let wait = Duration::from_secs(self.wait.unwrap_or_default().min(WAIT_MAX_SECS).into());
@@ -98,6 +102,10 @@ impl Operation for StreamFeed {
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = Download;
 
+    async fn has_effect(&self, cx: Call<'_>, _: Effect) -> Result<bool, OpsError> {
+        is_owners_feed(cx, &self.name).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let reader = Reader::open(cx, &self.name, self.after.as_deref()).await?;
         if let Some(expired) = cx.storage.events().backlog(reader.position).await?.expired {
@@ -119,6 +127,12 @@ impl Operation for StreamFeed {
             .map(|text| Ok(text.into_bytes()))
             .boxed())
     }
+}
+
+/// Whether the actor can see this feed and an owner has set it up. Other feeds carry no message events.
+async fn is_owners_feed(cx: Call<'_>, name: &str) -> Result<bool, OpsError> {
+    let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
+    Ok(feed.is_some_and(|feed| feed.is_of_owner && change::is_visible(cx.actor.role(), &feed)))
 }
 
 /// A program that reads a feed.
@@ -160,7 +174,7 @@ impl Reader {
                 cx.storage.integrations().advance(&feed, position.min(last)).await?;
             }
         }
-        let filter = settings.filter(feed.host.as_deref());
+        let filter = settings.filter(&feed);
         Ok(Self {
             feed,
             filter,

@@ -83,6 +83,10 @@ macro_rules! kind {
                 Some(change::entry(&self.name, self.host.as_deref(), &self.settings))
             }
 
+            async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+                Ok(change::has_effect(&self.settings, cx.actor.role(), effect))
+            }
+
             async fn run(self, cx: Call<'_>) -> Result<SavedIntegration, OpsError> {
                 let new_secret = [$(self.$new_secret)?].contains(&true);
                 let Self { name, host, settings, .. } = self;

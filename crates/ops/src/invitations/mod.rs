@@ -315,10 +315,13 @@ impl Operation for CreatePasswordLink {
         Some(Entry::of(&self.jid).after(counted(self.days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days")))
     }
 
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        cx.opening_has_effect(&self.jid, effect).await
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
         let days = in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), PASSWORD_LINK_DAYS_MAX)?;
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        cx.require_account_opening(&account).await?;
         if let Some(source) = cx.authenticator.source_of(jid.domain(), &account.link) {
             return Err(PasswordError::InSource(source.to_owned()).into());
         }

@@ -70,6 +70,16 @@ pub trait Operation: Sized + Send + Sync + 'static {
         std::future::ready(Self::ROUTE.is_change().then(Entry::default))
     }
 
+    /// Whether this request has `effect`, which is one of [`Self::EFFECTS`]. By default, it has all of them.
+    ///
+    /// Only asked if the actor has the role but may not cause the effect. It must change nothing.
+    ///
+    /// # Errors
+    /// If a lookup fails. The request is then refused.
+    fn has_effect(&self, _cx: Call<'_>, _effect: Effect) -> impl Future<Output = Result<bool, OpsError>> + Send {
+        std::future::ready(Ok(true))
+    }
+
     /// Does the work. Only [`Services::call`] can call it, because nobody else has a [`Call`].
     ///
     /// # Errors
@@ -119,10 +129,12 @@ pub struct Call<'a> {
     services: &'a Services,
     /// The person or program that has sent the request.
     pub(crate) actor: &'a Actor,
+    /// Whether another operation made the request, and was itself authorised.
+    pub(crate) is_nested: bool,
 }
 
 impl Services {
-    /// Runs an operation: writes its entry in the audit log, checks the role, and does the work.
+    /// Runs an operation: writes its entry in the audit log, checks role and effects, and does the work.
     ///
     /// # Errors
     /// If the actor lacks permission, the operation refuses the request, or the database fails.
@@ -131,30 +143,55 @@ impl Services {
         actor: &'a Actor,
         request: O,
     ) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+        let cx = Call {
+            services: self,
+            actor,
+            is_nested: false,
+        };
+        cx.execute(request)
+    }
+}
+
+impl<'a> Call<'a> {
+    /// Runs another operation for the same actor, with its own authorisation and its own entry in the audit log.
+    pub(crate) fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+        let nested = Self {
+            is_nested: true,
+            ..self
+        };
+        nested.execute(request)
+    }
+
+    fn execute<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+        let Self { services, actor, .. } = self;
         Box::pin(async move {
-            let cx = Call { services: self, actor };
-            let allowed = actor.require(O::NEEDS);
-            let mut entry = request.audit(cx).await;
+            let mut allowed = actor.require(O::NEEDS);
+            for &effect in O::EFFECTS {
+                if allowed.is_ok()
+                    && let Err(refusal) = actor.authorize(effect)
+                {
+                    allowed = match request.has_effect(self, effect).await {
+                        Ok(true) => Err(refusal),
+                        Ok(false) => Ok(()),
+                        Err(error) => Err(error),
+                    };
+                }
+            }
+
+            let mut entry = request.audit(self).await;
             // An operation may leave its entry to another one that it calls. A refusal comes before that.
             if allowed.is_err() && O::ROUTE.is_change() {
                 entry.get_or_insert_default();
             }
             let work: BoxFuture<'_, _> = match allowed {
-                Ok(()) => Box::pin(request.run(cx)),
+                Ok(()) => Box::pin(request.run(self)),
                 Err(denied) => Box::pin(std::future::ready(Err(denied))),
             };
             match entry {
-                Some(entry) => self.audit.record(actor, O::NAME, entry, work, O::outcome).await,
+                Some(entry) => services.audit.record(actor, O::NAME, entry, work, O::outcome).await,
                 None => work.await,
             }
         })
-    }
-}
-
-impl<'a> Call<'a> {
-    /// Runs another operation for the same actor, with its own role and its own entry in the audit log.
-    pub(crate) fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
-        self.services.call(self.actor, request)
     }
 }
 

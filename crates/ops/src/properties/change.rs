@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use storage::{Audit, NewValue, Scope};
 
-use super::{Property, PropertyEdit, PropertyValue, ValueScope};
-use crate::{cluster, operation::prelude::*, rooms::require_no_service_at};
+use super::{
+    Property, PropertyEdit, PropertyValue, ValueScope,
+    write::{plain, write},
+};
+use crate::{cluster, operation::prelude::*};
 use setting::Value;
 
 /// Upper limit for properties in one request.
@@ -63,7 +66,6 @@ impl Operation for SetProperty {
             cx,
             self.read_version,
             &properties.scope(self.scope),
-            name,
             &[kept.change(name)],
         )
         .await?;
@@ -121,14 +123,8 @@ impl Operation for UnsetProperty {
                 .require_no_loss(PropertyEdit::Unset(self.scope, &self.name))
                 .await?;
         }
-        let definition = cx.properties.changeable(&self.name)?;
-        let (name, scope) = (definition.name, cx.properties.scope(self.scope));
-        super::require_person_for_bucket(cx.actor, name)?;
-        require_no_service_at(cx, name, &definition.default.to_string()).await?;
-        cx.storage
-            .properties()
-            .unset(&scope, name, &cx.actor.to_string(), Audit::Plain)
-            .await?;
+        let name = cx.properties.changeable(&self.name)?.name;
+        write(cx, None, &cx.properties.scope(self.scope), &[plain(name, None)]).await?;
         cx.properties.get(name).await
     }
 }
@@ -189,11 +185,8 @@ impl Operation for SetProperties {
         if !wrong.is_empty() {
             return Err(OpsError::Values(wrong));
         }
-        let Some((first, _)) = accepted.first() else {
-            return Ok(());
-        };
         let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, kept)| kept.change(name)).collect();
-        write(cx, self.read_version, &Scope::Cluster, first, &changes).await
+        write(cx, self.read_version, &Scope::Cluster, &changes).await
     }
 }
 
@@ -206,30 +199,6 @@ impl SetProperties {
             read_version: None,
         }
     }
-}
-
-/// Writes values, the first of them for the property `first`.
-async fn write(
-    cx: Call<'_>,
-    read_version: Option<i64>,
-    scope: &Scope,
-    first: &'static str,
-    changes: &[NewValue<'_>],
-) -> Result<(), OpsError> {
-    for change in changes {
-        require_no_service_at(cx, change.name, change.value.unwrap_or_default()).await?;
-    }
-    let (stored, actor) = (cx.storage.properties(), cx.actor.to_string());
-    match read_version {
-        None => stored.set_all(scope, changes, &actor).await?,
-        Some(version) if stored.set_all_since(version, scope, changes, &actor).await? => {}
-        Some(_) => return Err(OpsError::ChangedSince(first)),
-    }
-    for change in changes {
-        let value = change.value.filter(|_| !change.is_sealed).unwrap_or(Audit::MASK);
-        tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "a property was set");
-    }
-    Ok(())
 }
 
 async fn entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> Entry {

@@ -2,7 +2,11 @@
 
 use storage::{Audit, Scope};
 
-use super::{Property, PropertyEdit, change::is_confirmed};
+use super::{
+    Property, PropertyEdit,
+    change::is_confirmed,
+    write::{plain, write},
+};
 use crate::{cluster, operation::prelude::*};
 
 /// List past changes of properties.
@@ -111,20 +115,17 @@ impl Operation for UndoPropertyChange {
         if stored.get(&change.scope, name).await? != change.after {
             return Err(OpsError::ChangedSince(name));
         }
-        super::require_person_for_bucket(cx.actor, name)?;
-        let who = cx.actor.to_string();
-        match &change.before {
+        let value = match &change.before {
             Some(text) => {
                 let (_, value) = cx.properties.check_value_for(cx.actor, name, text)?;
                 if change.scope != Scope::Cluster && cluster::is_cluster_wide(name) {
                     return Err(OpsError::ClusterWide(name));
                 }
-                stored
-                    .set(&change.scope, name, &value.to_string(), &who, Audit::Plain)
-                    .await?;
+                Some(value.to_string())
             }
-            None => stored.unset(&change.scope, name, &who, Audit::Plain).await?,
-        }
+            None => None,
+        };
+        write(cx, None, &change.scope, &[plain(name, value.as_deref())]).await?;
         tracing::info!(actor = %cx.actor, name, id = change.id, "a change of a property was undone");
         cx.properties.get(name).await
     }

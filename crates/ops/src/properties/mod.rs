@@ -4,6 +4,7 @@
 //! |---|---|
 //! | reading properties, and the checks of a value | here |
 //! | setting one property or several | `change` |
+//! | authorising and storing a change | `write` |
 //! | effective values and their sources | `effective` |
 //! | changes that depend on the stored values | `dependent` |
 //! | history and undo | `history` |
@@ -16,6 +17,7 @@ mod effective;
 mod history;
 mod loss;
 mod secrets;
+mod write;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -43,8 +45,6 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<UndoPropertyChange>();
 }
 
-/// Property with accounts for client certificates: whoever sets it can log in as any of them.
-const CERTIFICATE_ACCOUNTS: &str = "sasl.certificate_accounts";
 /// Length of a value in a table, in characters.
 const VALUE_CHARS_MAX: usize = 60;
 
@@ -96,6 +96,11 @@ pub struct Property {
     /// Reason why the value that is set is not used, and what to do.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
+    /// Effects of a change. They decide who may make it.
+    #[serde(default)]
+    pub effects: Vec<Effect>,
+    /// The command that maintains the value, if the property cannot be set directly.
+    pub managed_by: Option<String>,
     /// Minimum and maximum, if the value is a number.
     #[serde(skip)]
     pub range: Option<(i64, i64)>,
@@ -273,13 +278,9 @@ impl Properties {
         Ok((definition, self.read(definition, text)?))
     }
 
-    /// Checks a value, including whether the change would lock out the actor, or give rights that outlast it.
+    /// Checks a value, including whether the change would lock out the actor.
     fn check_value_for(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let (definition, value) = self.check_value(name, text)?;
-        if definition.name == CERTIFICATE_ACCOUNTS || sources::Settings::PROPERTIES.contains(&definition.name) {
-            actor.require_lasting()?;
-        }
-        require_person_for_bucket(actor, definition.name)?;
         match address_blocked(actor, definition.name, &value) {
             Some(address) => Err(OpsError::WouldLockOut(address)),
             None => Ok((definition, value)),
@@ -365,6 +366,8 @@ impl Property {
             },
             is_secret: held.is_secret,
             problem: held.problem,
+            effects: definition.effects.to_vec(),
+            managed_by: definition.managed_by.map(str::to_owned),
             source,
             pinned_by,
             default: definition.default.clone(),
@@ -430,12 +433,4 @@ pub fn beginning(value: &str) -> String {
     let text: String = characters.by_ref().take(VALUE_CHARS_MAX).collect();
     let end = if characters.next().is_some() { "…" } else { "" };
     text + end
-}
-
-/// A token cannot download a backup, so it must not change where backups are sent either.
-fn require_person_for_bucket(actor: &Actor, name: &str) -> Result<(), OpsError> {
-    if name.starts_with(backup::BucketSettings::PREFIX) && matches!(actor, Actor::Token { .. }) {
-        return Err(actor.denied(text!("the place of backups")));
-    }
-    Ok(())
 }

@@ -18,11 +18,16 @@ impl Operation for EncryptProperty {
     const NAME: &str = "property.encrypt";
     const ROUTE: Route = Route::post("/properties/{name}/encrypt");
     const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[];
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = Property;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "a property was encrypted")))
+    }
+
+    async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        // A node without the encryption key falls back to the default, so this can act as a reset.
+        Ok(cx.properties.definition(&self.name)?.effects.contains(&effect))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use setting::{Value, is_secret_name};
-use sources::{Kind, SourceConfig, SourceReport};
+use sources::{KINDS, Kind, SourceConfig, SourceReport};
 use storage::Audit;
 
 use super::{Hosts, entry, find, stored};
@@ -61,6 +61,10 @@ impl Operation for SetSource {
         )
     }
 
+    async fn has_effect(&self, _: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        Ok(effect != Effect::FullControl || self.body.has_effect(effect))
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         cx.host(&self.host).await?;
         change(cx, |hosts| self.body.apply(cx, hosts, &self.host, &self.name)).await
@@ -93,7 +97,11 @@ impl Operation for TestSource {
     type Output = SourceReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(entry(&self.host, &self.name))
+        Some(entry(&self.host, &self.name).after(self.change.summary()))
+    }
+
+    async fn has_effect(&self, _: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
+        Ok(effect == Effect::Outbound || self.change.has_effect(effect))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<SourceReport, OpsError> {
@@ -193,6 +201,24 @@ async fn change(
 }
 
 impl SourceChange {
+    /// Whether one of the settings declares this effect, for any kind of source.
+    fn has_effect(&self, effect: Effect) -> bool {
+        let mut definitions = KINDS.iter().flat_map(Kind::settings);
+        definitions.any(|it| self.settings.contains_key(it.name) && it.effects.contains(&effect))
+    }
+
+    /// The settings for the audit log. Only SQL queries have their values, as others may hold secrets.
+    fn summary(&self) -> String {
+        let settings = self
+            .settings
+            .iter()
+            .map(|(name, value)| match name.ends_with("_query") {
+                true => format!("{name} = {value}"),
+                false => name.clone(),
+            });
+        settings.collect::<Vec<_>>().join("; ")
+    }
+
     /// Checks the change without making it.
     pub(crate) async fn check(&self, cx: Call<'_>, host: &str, name: &str) -> Result<(), OpsError> {
         self.apply(cx, &mut stored(cx).await?.by_host(), host, name)

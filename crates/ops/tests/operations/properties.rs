@@ -18,60 +18,10 @@ async fn with_properties(pins: Pins) -> Fixture {
         definition("archive.keep_days", Kind::Int { min: 0, max: 36_500 }, Value::Int(365)),
         definition("registration.enabled", Kind::Bool, Value::Bool(false)),
         list_definition("console.allowed"),
-        list_definition("backup.s3_bucket"),
-        list_definition("sasl.certificate_accounts"),
     ];
     fixture()
         .await
         .with(|parts| (parts.definitions, parts.pins) = (definitions, pins))
-}
-
-#[tokio::test]
-async fn a_token_cannot_have_backups_sent_to_a_bucket() {
-    let fixture = with_properties(Pins::new()).await;
-    let token = Actor::Token {
-        name: "stolen".into(),
-        jid: "a@one.example".parse().unwrap(),
-        role: Role::Owner,
-        address: None,
-        ends_at: None,
-    };
-    let set = || SetProperty::of("backup.s3_bucket", "mine");
-    assert!(matches!(
-        fixture.call(&token, set()).await,
-        Err(OpsError::Denied { .. })
-    ));
-    fixture.call(&local(), set()).await.unwrap();
-    let unset = UnsetProperty {
-        name: "backup.s3_bucket".into(),
-        ..Default::default()
-    };
-    let unset = fixture.call(&token, unset).await;
-    assert!(matches!(unset, Err(OpsError::Denied { .. })), "{unset:?}");
-}
-
-#[tokio::test]
-async fn expiring_token_cannot_map_a_certificate_to_an_account() {
-    let fixture = with_properties(Pins::new()).await;
-    let token = |ends_at| Actor::Token {
-        name: "backup".into(),
-        jid: "a@one.example".parse().unwrap(),
-        role: Role::Owner,
-        address: None,
-        ends_at,
-    };
-    let name = "sasl.certificate_accounts";
-    let set = async |actor: &Actor| fixture.call(actor, SetProperty::of(name, "00=a@one.example")).await;
-    let refused = set(&token(Some(jiff::Timestamp::MAX))).await;
-    assert!(matches!(refused, Err(OpsError::TokenExpires)), "{refused:?}");
-    let all = [(name.to_owned(), "00=a@one.example".to_owned())];
-    assert!(
-        fixture
-            .call(&token(Some(jiff::Timestamp::MAX)), SetProperties::of(all))
-            .await
-            .is_err()
-    );
-    set(&token(None)).await.unwrap();
 }
 
 #[tokio::test]

@@ -107,7 +107,7 @@ async fn texts_need_an_owner_and_a_scope_and_a_host_sees_only_its_own() -> Resul
     let fixture = Fixture::start()?;
     let [(_, owner), (_, chief), (_, reader)] = fixture.programs();
     let with_texts = json!({ "types": ["message.sent"], "texts": true });
-    chief.put("/feeds/texts", &with_texts).says(422, "Only an owner");
+    chief.put("/feeds/texts", &with_texts).says(403, "needs an owner");
     owner.put("/feeds/texts", &with_texts).is(200);
     reader
         .get("/audit?act=feed.set")
@@ -121,15 +121,22 @@ async fn texts_need_an_owner_and_a_scope_and_a_host_sees_only_its_own() -> Resul
         .put("/feeds/own", &json!({ "types": ["*"], "host": OTHER }))
         .is(403);
     chief.put("/feeds/own", &json!({ "types": ["*"] })).is(200);
+    owner
+        .put("/feeds/host", &json!({ "types": ["message.*"], "host": "localhost" }))
+        .is(200);
+    chief.get("/feeds/host/events").is(403);
     let bot = fixture.bot("events:texts");
     bot.get("/feeds/own/events").is(403);
 
     let mut carol = fixture.online("carol@other.test").await;
     carol.send(chat("dave@other.test", "among us")).await;
     carol.send(chat("bob@localhost", "for Bob")).await;
-    let seen = read_until(&chief, "own", "message.offline")?;
+    let seen = read_until(&owner, "host", "message.offline")?;
     assert_eq!(types(&seen), ["message.sent", "message.offline"]);
     assert!(!json!(seen).to_string().contains("for Bob"));
+    add_account(&owner, "eve@localhost");
+    let seen = read_until(&chief, "own", "account.created")?;
+    assert!(!json!(seen).to_string().contains("carol"), "{seen:?}");
     assert_eq!(
         read_until(&bot, "texts", "message.sent")?[0]["content"]["body"],
         "among us"

@@ -191,7 +191,7 @@ fn the_administrator_of_a_host_reaches_neither_private_networks_nor_texts() -> R
         .says(422, "public internet");
     chief
         .put("/hooks/own", &hook("https://app.example/", "message"))
-        .says(422, "Only an owner");
+        .says(403, "needs an owner");
     chief.put("/hooks/own", &hook("https://app.example/", "login")).is(200);
     let of_host = |url| {
         let mut hook = hook(url, "login");

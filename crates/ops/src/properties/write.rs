@@ -1,0 +1,122 @@
+//! The one path by which operations change the value of a property.
+
+use setting::Definition;
+use storage::{Audit, NewValue, Scope};
+
+use crate::{operation::prelude::*, rooms::require_no_service_at};
+
+/// Authorises changes and stores all of them or none. A change without a value resets its property.
+///
+/// With `read_version`, nothing is stored if any property has changed since that version.
+pub(super) async fn write(
+    cx: Call<'_>,
+    read_version: Option<i64>,
+    scope: &Scope,
+    changes: &[NewValue<'_>],
+) -> Result<(), OpsError> {
+    let Some(first) = changes.first() else {
+        return Ok(());
+    };
+    for change in changes {
+        let definition = cx.properties.changeable(change.name)?;
+        authorize(cx, definition, scope, change).await?;
+        let default = definition.default.to_string();
+        require_no_service_at(cx, change.name, change.value.unwrap_or(&default)).await?;
+        Box::pin(require_no_redirected_secret(cx, scope, change, changes)).await?;
+    }
+
+    let stored = cx.storage.properties();
+    let actor = cx.actor.to_string();
+    match read_version {
+        None => stored.set_all(scope, changes, &actor).await?,
+        Some(version) if stored.set_all_since(version, scope, changes, &actor).await? => {}
+        Some(_) => return Err(OpsError::ChangedSince(cx.properties.definition(first.name)?.name)),
+    }
+
+    for change in changes {
+        if let Some(value) = change.value {
+            let value = if change.is_sealed { Audit::MASK } else { value };
+            tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "a property was set");
+        }
+    }
+    Ok(())
+}
+
+/// A change that needs no encryption: a reset, or a value from the history.
+pub(super) fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
+    NewValue {
+        name,
+        value,
+        is_sealed: false,
+        audit: Audit::Plain,
+    }
+}
+
+async fn authorize(
+    cx: Call<'_>,
+    definition: &Definition,
+    scope: &Scope,
+    change: &NewValue<'_>,
+) -> Result<(), OpsError> {
+    if let Some(command) = definition.managed_by {
+        // The managing operation has declared the effects of this particular change.
+        if cx.is_nested {
+            return Ok(());
+        }
+        // It cannot remove a node's override, or a value whose encryption key is lost.
+        let name = definition.name;
+        let is_repair =
+            change.value.is_none() && (*scope != Scope::Cluster || cx.properties.get(name).await?.problem.is_some());
+        if !is_repair {
+            return Err(OpsError::Refused(text!(
+                "{name} cannot be changed directly: use {command} or its page in the console"
+            )));
+        }
+    }
+    definition
+        .effects
+        .iter()
+        .try_for_each(|effect| cx.actor.authorize(*effect))
+}
+
+/// Refuses a change of address while a secret for the old address remains. `changes` is the whole request.
+async fn require_no_redirected_secret(
+    cx: Call<'_>,
+    scope: &Scope,
+    change: &NewValue<'_>,
+    changes: &[NewValue<'_>],
+) -> Result<(), OpsError> {
+    let name = change.name;
+    let properties = &cx.properties;
+    let is_affected = |secret: &&Definition| secret.sent_to.contains(&name);
+    if !properties.catalogue.iter().any(|secret| is_affected(&secret)) {
+        return Ok(());
+    }
+
+    let rows = properties.decrypted().await?;
+    let before = rows.iter().find(|row| row.name == name && row.scope == *scope);
+    if before.map(|row| row.text.as_deref().ok()) == change.value.map(Some) {
+        return Ok(());
+    }
+
+    // All scopes count: a node combines its own values with those of the cluster.
+    let pins = properties.pins.load();
+    let is_set = |name: &str, is_replaced: bool| {
+        let mut kept = rows
+            .iter()
+            .filter(|row| row.name == name && !(is_replaced && row.scope == *scope));
+        let is_pinned = pins.get(name).is_some_and(|pin| !pin.value.to_string().is_empty());
+        is_pinned || kept.any(|row| !row.text.as_ref().is_ok_and(String::is_empty))
+    };
+    for definition in properties.catalogue.iter().filter(is_affected) {
+        let secret = definition.name;
+        let is_replaced = changes.iter().any(|other| other.name == secret);
+        // During the initial setup there is no old address yet.
+        if is_set(definition.sent_to[0], false) && is_set(secret, is_replaced) {
+            return Err(OpsError::Refused(text!(
+                "{secret} would be sent to another address: unset it first, or enter it again along with {name}"
+            )));
+        }
+    }
+    Ok(())
+}
