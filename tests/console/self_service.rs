@@ -9,7 +9,7 @@ use tokio::task::block_in_place;
 use crate::{
     browser::{Answer, Browser},
     fixture::{Fixture, OTHER, PASSWORD, eventually},
-    sources::shop,
+    sources::{home_with_shop, shop},
 };
 
 const NEW_PASSWORD: &str = "Und Bäche durch des Frühlings";
@@ -111,10 +111,9 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
 
 #[test]
 fn no_answer_tells_which_accounts_exist() -> Result<()> {
-    let (fixture, directory) = (
-        Fixture::start_with("HEARTH_PROPERTIES__MAIL__SERVER", "127.0.0.1")?,
-        tempfile::tempdir()?,
-    );
+    let directory = tempfile::tempdir()?;
+    let home = home_with_shop(directory.path())?.with("HEARTH_PROPERTIES__MAIL__SERVER", "127.0.0.1");
+    let fixture = Fixture::over(home, None)?;
     let settings = [
         &format!("url={}", shop(directory.path())?),
         "password_type=plain",

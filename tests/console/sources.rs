@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use anyhow::Result;
-use tests::support::{child, process::DOMAIN};
+use tests::support::{
+    child,
+    process::{DOMAIN, Home},
+};
 
-use crate::fixture::{Fixture, OTHER, TIMEOUT, eventually};
+use crate::fixture::{Fixture, OTHER, TIMEOUT, eventually, home};
 
 const QUERY: &str = "SELECT password FROM users WHERE name = ?";
 
@@ -27,9 +30,16 @@ with sqlite3.connect(sys.argv[1]) as shop:
     Ok(format!("sqlite:{}", file.display()))
 }
 
+/// A configuration that lets backends open the shop in this directory, and a file that does not exist.
+pub(crate) fn home_with_shop(directory: &Path) -> Result<Home> {
+    let files = format!("{},/nowhere/shop.db", directory.join("shop.db").display());
+    Ok(home()?.with("HEARTH_DATABASE__BACKEND_FILES", &files))
+}
+
 #[test]
 fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
-    let (fixture, directory) = (Fixture::start()?, tempfile::tempdir()?);
+    let directory = tempfile::tempdir()?;
+    let fixture = Fixture::over(home_with_shop(directory.path())?, None)?;
     let (url, mut owner) = (shop(directory.path())?, fixture.logged_in("owner"));
     let list = format!("/sources?host={DOMAIN}");
     owner

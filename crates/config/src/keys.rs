@@ -130,6 +130,16 @@ pub(crate) static KEYS: &[Key] = &[
         |config| &mut config.database.wait,
     ),
     Key {
+        example: Some("[\"/srv/shop.db\"]"),
+        ..key(
+            "database.backend_files",
+            "SQLite files of other programs that an SQL authentication backend may be pointed at. They are opened \
+             read-only.",
+            Kind::List(FILE),
+            |config| &mut config.database.backend_files,
+        )
+    },
+    Key {
         example: Some("\"/etc/hearth/chain.pem\""),
         ..key(
             "tls.certificate",

@@ -57,6 +57,7 @@ pub struct Database {
     pub(crate) max_connections: u32,
     /// Time that the start waits for a database that does not answer.
     pub wait: Duration,
+    pub backend_files: Vec<PathBuf>,
 }
 
 /// `[tls]`
@@ -222,6 +223,7 @@ impl Default for Config {
                 url: String::new(),
                 max_connections: storage::Options::CONNECTIONS,
                 wait: Duration::ZERO,
+                backend_files: Vec::new(),
             },
             tls: Tls::default(),
             c2s: C2s {
@@ -262,6 +264,8 @@ impl Config {
         paths.extend(self.tls.key.as_mut().map(|path| ("tls.key", path)));
         paths.extend(self.tls.trust.iter_mut().map(|path| ("tls.trust", path)));
         paths.extend(self.tls.crl.iter_mut().map(|path| ("tls.crl", path)));
+        let backend_files = self.database.backend_files.iter_mut();
+        paths.extend(backend_files.map(|path| ("database.backend_files", path)));
         let chat_page = self.http.chat_page_directory.as_mut();
         paths.extend(chat_page.map(|path| ("http.chat_page_directory", path)));
         paths

@@ -102,6 +102,7 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
     expected.tls.certificate = Some("/etc/hearth/chain.pem".into());
     expected.tls.key = Some("/etc/hearth/key.pem".into());
     expected.tls.trust = vec!["/etc/hearth/ca.pem".into()];
+    expected.database.backend_files = vec!["/srv/shop.db".into()];
     expected.tls.crl = vec!["/etc/hearth/crl".into()];
     expected.http.chat_page_directory = Some("/usr/share/hearth/web-client".into());
     expected.cluster.advertise = Some("chat1.example.org:5701".into());

@@ -64,6 +64,7 @@ pub(crate) fn sources(
         client_tls(certificates),
         config.node_name.clone(),
     );
+    sources.allow_sqlite_files(&config.database.backend_files);
     let configured = Arc::clone(&sources);
     settings.apply(move |values| configured.configure(&values.read()));
     authenticator.use_sources(sources.clone());

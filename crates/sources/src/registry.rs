@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::{self, PathBuf},
     sync::{Arc, OnceLock, Weak},
 };
 
@@ -11,12 +12,12 @@ use limits::KeyedRate;
 use protocol::Jid;
 use router::Router;
 use sealing::Sealing;
-use storage::{Account, AccountId, HostId, Login, SourceLink, Storage};
+use storage::{Account, AccountId, ForeignDatabase, HostId, Login, SourceLink, Storage};
 use text::{Text, text};
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::{
-    AccountSource, Settings, SourceConfig, SourceError,
+    AccountSource, Kind, Settings, SourceConfig, SourceError,
     issuer::Issuer,
     logins,
     source::{CommonSettings, Source},
@@ -37,6 +38,7 @@ pub struct Sources {
     /// between would lose the person, because a provider accepts each token only once.
     pub(crate) refreshes: RwLock<()>,
     router: OnceLock<Weak<Router>>,
+    sqlite_files: ArcSwap<Vec<PathBuf>>,
 }
 
 /// The sources of one host, in their order.
@@ -65,6 +67,7 @@ impl Sources {
             lookups: Semaphore::new(logins::LOOKUPS_AT_ONCE),
             refreshes: RwLock::default(),
             router: OnceLock::new(),
+            sqlite_files: ArcSwap::default(),
         })
     }
 
@@ -101,6 +104,36 @@ impl Sources {
     /// For the first setting that is wrong or missing.
     pub fn check(&self, config: &SourceConfig) -> Result<(), Text> {
         Source::open(config, &self.tls).map(drop)
+    }
+
+    /// Sets the SQLite files that a source may be pointed at. By default there are none.
+    pub fn allow_sqlite_files(&self, files: &[PathBuf]) {
+        let files = files.iter().filter_map(|file| path::absolute(file).ok());
+        self.sqlite_files.store(Arc::new(files.collect()));
+    }
+
+    /// Like [`Self::check`], for a change to `before`. A source may keep the SQLite file that it already has, because
+    /// 0.1.0 needed no allowlist.
+    ///
+    /// # Errors
+    /// If a setting is wrong or missing, or names a new SQLite file that is not allowed.
+    pub fn check_change(&self, before: &SourceConfig, after: &SourceConfig) -> Result<(), Text> {
+        self.check(after)?;
+        if before.settings.get("url") == after.settings.get("url") {
+            return Ok(());
+        }
+
+        let values = after.values(Kind::named(&after.kind)?)?;
+        let url = values.0.get("url").map(ToString::to_string).unwrap_or_default();
+        if let Some(file) = ForeignDatabase::sqlite_file(&url)
+            && !path::absolute(&file).is_ok_and(|file| self.sqlite_files.load().contains(&file))
+        {
+            return Err(text!(
+                "add {file} to database.backend_files in hearth.toml, and restart the server",
+                file = file.display()
+            ));
+        }
+        Ok(())
     }
 
     /// The reason why a source does not answer this server now.

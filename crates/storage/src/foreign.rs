@@ -2,6 +2,8 @@
 
 mod tables;
 
+use std::path::{Path, PathBuf};
+
 use futures_util::{TryStreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use sqlx::sqlite::SqliteConnectOptions;
@@ -64,6 +66,15 @@ impl ForeignDatabase {
         })
     }
 
+    /// The file that a URL names, if it is a valid SQLite URL.
+    #[must_use]
+    pub fn sqlite_file(url: &str) -> Option<PathBuf> {
+        match url.parse::<Target>().ok()? {
+            Target::SqliteFile(path) => Some(path),
+            Target::SqliteMemory | Target::Servers(_) => None,
+        }
+    }
+
     /// Runs a query, and returns at most `max` rows. Each `?` outside of quotes stands for `value`, which is sent as a
     /// parameter.
     ///
@@ -71,6 +82,11 @@ impl ForeignDatabase {
     /// If the database does not answer or refuses the query, or a value is too large or neither text nor a number.
     #[crate::boxed]
     pub async fn rows(&self, sql: &str, value: &str, max: usize) -> Result<Vec<ForeignRow>, Text> {
+        if matches!(self.target, Target::SqliteFile(_)) && may_reach_other_files(sql) {
+            return Err(text!(
+                "a query for SQLite cannot contain the words ATTACH, VACUUM or PRAGMA"
+            ));
+        }
         let idle = self.idle.lock().pop();
         // The database may have closed a connection that was not used. Then a new one works.
         if let Some(connection) = idle
@@ -125,12 +141,7 @@ impl ForeignDatabase {
         let mut failure = text!("the file name is missing");
         match &self.target {
             Target::SqliteMemory => {}
-            Target::SqliteFile(path) => {
-                let options = SqliteConnectOptions::new().filename(path).read_only(true);
-                let connection = options.disable_statement_logging().connect().await;
-                let unreadable = |error: sqlx::Error| text!("{file} cannot be read: {error}", file = path.display());
-                return connection.map(Connection::Sqlite).map_err(unreadable);
-            }
+            Target::SqliteFile(path) => return open_sqlite(path).await,
             Target::Servers(endpoints) => {
                 for endpoint in endpoints {
                     failure = match tokio::time::timeout(CONNECT_TIMEOUT, connect_to(endpoint)).await {
@@ -143,6 +154,33 @@ impl ForeignDatabase {
         }
         Err(failure)
     }
+}
+
+/// Even a read-only SQLite connection reads other files with `ATTACH`, and writes them with `VACUUM INTO`.
+///
+/// Keywords cannot be escaped or split. Matching them inside quotes and comments too avoids having to agree with
+/// SQLite's parser on where a statement starts.
+fn may_reach_other_files(sql: &str) -> bool {
+    sql.to_ascii_uppercase()
+        .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
+        .any(|word| matches!(word, "ATTACH" | "VACUUM" | "PRAGMA"))
+}
+
+/// Opens a file read-only. Hearth's database is recognised by its tables, which also covers links and copies.
+async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
+    const OWN_TABLES: &str = "SELECT 1 FROM sqlite_master WHERE name IN ('message_log', 'console_pending_logins')";
+    let unreadable = |error: sqlx::Error| text!("{file} cannot be read: {error}", file = path.display());
+    let options = SqliteConnectOptions::new().filename(path).read_only(true);
+    let mut connection = options
+        .disable_statement_logging()
+        .connect()
+        .await
+        .map_err(unreadable)?;
+    let own_tables = connection.fetch_all(OWN_TABLES).await.map_err(unreadable)?;
+    if own_tables.len() == 2 {
+        return Err(text!("{file} is a Hearth database", file = path.display()));
+    }
+    Ok(Connection::Sqlite(connection))
 }
 
 async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {

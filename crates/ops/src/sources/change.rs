@@ -239,9 +239,10 @@ impl SourceChange {
                 text!("a source of a different kind is already named {name}: choose another name"),
             ));
         }
+        let before = source.clone();
         let checked = self
             .apply_settings(&mut source)
-            .and_then(|()| cx.sources.check(&source));
+            .and_then(|()| cx.sources.check_change(&before, &source));
         checked.map_err(|why| OpsError::invalid("settings", why))?;
         let place = self.position.map_or(place, |position| position.saturating_sub(1));
         list.insert(place.min(list.len()), source);

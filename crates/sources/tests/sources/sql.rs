@@ -280,3 +280,22 @@ async fn backend_cannot_read_a_hearth_sqlite_database() {
     let report = shop.world.sources.test(&config, "sql", "", None).await;
     assert_has(&problems(&report), "is a Hearth database");
 }
+
+#[tokio::test]
+async fn existing_backend_keeps_its_unlisted_file() {
+    let world = World::new().await;
+    let config = |url, query| source("sql", &[("url", url), ("password_query", query)]);
+    let before = config("sqlite:/srv/old.db", "SELECT ?");
+    let is_allowed = |url| {
+        world
+            .sources
+            .check_change(&before, &config(url, "SELECT lower(?)"))
+            .is_ok()
+    };
+    assert!(is_allowed("sqlite:/srv/old.db"));
+    assert!(!is_allowed("sqlite:/srv/new.db"));
+
+    world.sources.allow_sqlite_files(&["/srv/new.db".into()]);
+    assert!(is_allowed("sqlite:/srv/new.db"));
+    assert!(!is_allowed("sqlite:/srv/new.db/../other.db"));
+}
