@@ -26,11 +26,26 @@ fn start() -> Result<(Server, String)> {
 #[test]
 fn python_with_json_and_the_secret_key() -> Result<()> {
     let (server, port) = start()?;
+    let add_token = [
+        "token",
+        "add",
+        "script",
+        "--owner",
+        "admin@localhost",
+        "--role",
+        "owner",
+    ];
+    let token = server.home().hearth(&add_token, "")?;
     let run = |step: &str| {
         let mut python = child::bounded(tools::python()?, TIMEOUT);
         python.arg(tools::source("clients/openfire_api/steps.py"));
         child::run(
-            python.args([step, &port, &server.addresses().c2s_tls.port().to_string()]),
+            python.args([
+                step,
+                &port,
+                &server.addresses().c2s_tls.port().to_string(),
+                token.trim(),
+            ]),
             "",
         )
     };

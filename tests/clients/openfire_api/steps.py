@@ -1,4 +1,4 @@
-"""Calls of the library openfire-restapi. Arguments: off or on, the port of the console, the port for direct TLS."""
+"""Calls of the library openfire-restapi. Arguments: off or on, the port of the console, the port for direct TLS, an owner's token."""
 
 import base64
 import socket
@@ -9,6 +9,7 @@ import requests
 from openfire_restapi import Clustering, Groups, Messages, Rooms, Security, Sessions, System, Users, exceptions
 
 URL = f"http://127.0.0.1:{sys.argv[2]}"
+TOKEN = sys.argv[4]
 users, groups, rooms, sessions, system = (kind(URL, "swordfish") for kind in (Users, Groups, Rooms, Sessions, System))
 
 
@@ -58,7 +59,7 @@ def accounts():
     same(list(users.get_users("bo")), ["bob"])
     assert users.update_user("ann", password="new", name="Ann A.")
     same(users.get_user("ann"), {"username": "ann", "name": "Ann A.", "email": "ann@mail.example", "properties": {}})
-    raises("IllegalArgumentException", users.update_user, "admin", password="weak")
+    same(requests.put(f"{URL}/plugins/restapi/v1/users/admin", json={"password": "weak"}, headers={"Authorization": "swordfish"}).status_code, 403)
     assert users.lock_user("bob") and users.unlock_user("bob") and users.unlock_user("bob")
     assert users.add_user_roster_item("ann", "bob@localhost", "Bobby", Users.SUBSCRIPTION_BOTH, ["Friends"])
     raises("UserAlreadyExistsException", users.add_user_roster_item, "ann", "bob@localhost")
@@ -86,7 +87,7 @@ def teams():
 
 
 def chat_rooms(ann):
-    assert rooms.add_chat_service("private", "Ours", hidden=True)
+    assert Rooms(URL, TOKEN).add_chat_service("private", "Ours", hidden=True)
     raises("AlreadyExistsException", rooms.add_chat_service, "private", "")
     same([it["serviceName"] for it in rooms.get_chat_services()], ["conference", "private"])
     assert rooms.add_room("Hall", "The Hall", "for all", subject="Welcome", password="sesame", members=["bob"], member_groups=["R&D"])
@@ -105,7 +106,7 @@ def chat_rooms(ann):
     ann.ask("<message type='groupchat' to='hall@conference.localhost'><body>hi</body></message>", "<body>hi")
     same([it["userAddress"] for it in rooms.get_room_occupants("hall")], ["ann@localhost/desk"])
     same([it["jid"] for it in rooms.get_room_participants("hall")], ["hall@conference.localhost/Annie"])
-    same([it["body"] for it in rooms.get_room_message_history("hall")], ["hi"])
+    same([it["body"] for it in Rooms(URL, TOKEN).get_room_message_history("hall")], ["hi"])
     made = rooms.bulk_add_rooms([{"roomName": "hall", "publicRoom": False}, {"naturalName": "no name"}], "private")
     same([len(made["success"]), len(made["failure"])], [1, 1])
     same([list(rooms.get_rooms("private")), list(rooms.get_rooms("private", "all"))], [[], ["hall"]])
@@ -123,14 +124,14 @@ def server(ann):
     same(Messages(URL, "swordfish").get_unread_messages("bob@localhost"), 1)
     assert sessions.close_user_sessions("ann") and sessions.close_user_sessions("bob")
     ann.ask("", "<stream:error")
-    assert system.add_prop("our.colour", "red") and system.update_prop("our.colour", "blue") and system.add_prop("xmpp.client.idle", "60000")
-    same([system.get_prop(it) for it in ("our.colour", "xmpp.domain", "c2s.idle_timeout_secs")], ["blue", "localhost", "60"])
-    assert "swordfish" not in str(system.get_props())
+    assert system.add_prop("our.colour", "red") and system.update_prop("our.colour", "blue") and System(URL, TOKEN).add_prop("xmpp.client.idle", "60000")
+    same([System(URL, TOKEN).get_prop(it) for it in ("our.colour", "xmpp.domain", "c2s.idle_timeout_secs")], ["blue", "localhost", "60"])
+    assert "swordfish" not in str(System(URL, TOKEN).get_props())
     assert system.delete_prop("our.colour")
     raises("PropertyNotFoundException", system.get_prop, "our.colour")
     assert System(URL, "").check_liveness() and System(URL, "").check_cluster_readiness()
-    same([Clustering(URL, "swordfish").get_status(), Clustering(URL, "swordfish").get_nodes()], ["Disabled", {}])
-    same(len(Security(URL, "swordfish").get_audit_logs(limit=2)), 2)
+    same([Clustering(URL, TOKEN).get_status(), Clustering(URL, TOKEN).get_nodes()], ["Disabled", {}])
+    same(len(Security(URL, TOKEN).get_audit_logs(limit=2)), 2)
     for secret, answer in (("swordfish", "<result>ok"), ("swordfish", "UserAlreadyExistsException"), ("wrong", "RequestNotAuthorised")):
         assert answer in requests.get(f"{URL}/plugins/restapi/v1/userservice?type=add&secret={secret}&username=old&password=x&groups=A,B").text
     same(users.get_user_groups("old"), ["A", "B"])

@@ -133,6 +133,12 @@ impl Call {
         Ok(self.services.call(&self.actor, request).await?)
     }
 
+    /// Reads server-wide data that is needed to translate a request. The caller's role may not cover it, so the result
+    /// must not be returned as it is.
+    async fn look_up<O: Operation>(&self, request: O) -> Result<O::Output, Failure> {
+        Ok(self.services.call(&Actor::server(), request).await?)
+    }
+
     /// Runs an operation for each page of a list. `entries` splits a page into its entries and its `next`.
     async fn all<O: Operation, T>(
         &self,

@@ -203,7 +203,7 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
         Some(owner) => call.address(owner),
         None => {
             let all = call
-                .run(ListAdministrators {})
+                .look_up(ListAdministrators {})
                 .await?
                 .administrators
                 .into_iter()

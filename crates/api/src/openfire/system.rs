@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use ops::{
-    Actor, Services,
+    Actor, Operation as _, Services,
     accounts::{ListOfflineMessages, ShowAccount},
     audit::ListAuditLog,
     cluster::{ListNodes, Node, ShowCluster},
@@ -137,7 +137,7 @@ async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
 
 async fn sessions(call: &Call, user: Option<&str>) -> Answer {
     let all = sessions_of(call, &user.map(|user| call.account(user)).unwrap_or_default()).await?;
-    let here = call.run(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
+    let here = call.look_up(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
     let described = all.into_iter().map(|Session { node, info }| {
         let presence = match (info.priority, info.show.as_deref()) {
             (None, _) => "Offline",
@@ -170,9 +170,8 @@ async fn sessions(call: &Call, user: Option<&str>) -> Answer {
     Ok(Reply::List(["sessions", "sessions", "session"], described.collect()))
 }
 
-/// The domain, the values that programs have set, and the properties of this server.
+/// The domain, the values that programs have set, and the properties of this server if the caller may read them.
 async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
-    let own = call.run(ListProperties::default()).await?.properties.into_iter();
     let mut all = vec![("xmpp.domain".to_owned(), call.host.clone())];
     all.extend(
         call.run(ListValues {
@@ -180,7 +179,10 @@ async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
         })
         .await?,
     );
-    all.extend(own.map(|property| (property.name, property.value.to_string())));
+    if ListProperties::NEEDS.allows(call.actor.role()) {
+        let own = call.run(ListProperties::default()).await?.properties.into_iter();
+        all.extend(own.map(|property| (property.name, property.value.to_string())));
+    }
     Ok(all)
 }
 
@@ -207,7 +209,7 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
     if key == "xmpp.domain" {
         return Err(Failure::invalid("The domain cannot be changed."));
     } else if call
-        .run(ListProperties::default())
+        .look_up(ListProperties::default())
         .await?
         .properties
         .iter()

@@ -324,6 +324,11 @@ impl TokenInfo {
     }
 }
 
+/// Whether a text has the format of an API token without scopes.
+pub(crate) fn is_api_token(text: &str) -> bool {
+    text.strip_prefix(PREFIX).and_then(Token::read).is_some()
+}
+
 /// Address of the administrator that the token acts for.
 fn owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
     match (actor, &request.owner) {

@@ -26,6 +26,7 @@ pub use rooms::*;
 
 use crate::{
     Role,
+    access::{TokenError, is_api_token},
     accounts::Password,
     logins::{ConsoleSettings, LoginError, SecondFactorRule},
     operation::prelude::*,
@@ -41,13 +42,13 @@ pub struct OpenfireApiSettings {
     /// Programs written for Openfire's REST API plugin can use /plugins/restapi/v1 at the console's address.
     #[property("openfire_api.enabled", "Enable the Openfire REST API")]
     pub is_enabled: bool,
-    /// With the secret key (secret), a program has all rights. With the name and password of an administrator (basic),
-    /// it has that administrator's role. The administrator must not have a second factor.
+    /// With the secret key (secret), a program administers one host. With the name and password of an administrator
+    /// (basic), it has that administrator's role. The administrator must not have a second factor.
     #[property("openfire_api.authentication", "Programs for Openfire log in with")]
     #[default(Authentication::Secret)]
     pub authentication: Authentication,
-    /// Programs send this key as the entire Authorization header. Anyone who has the key can do everything an owner
-    /// can.
+    /// Programs send this key as the entire Authorization header. It has the rights of an API token for one host.
+    /// Programs can send an API token instead.
     #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = LINE)]
     pub secret: String,
     /// Openfire has only one domain, so its API paths do not include a host. Empty: the first host.
@@ -135,6 +136,13 @@ impl Services {
         from: IpAddr,
     ) -> Result<Actor, Refusal> {
         let (jid, role) = match (proof, settings.authentication) {
+            (Proof::Header(token) | Proof::Secret(token), _) if is_api_token(token) => {
+                return self.token_actor(token, from).await.map_err(|error| match error {
+                    TokenError::Wrong => Refusal::Unauthorized,
+                    TokenError::TooManyAttempts => Refusal::Blocked,
+                    TokenError::Failed(error) => Refusal::Failed(error),
+                });
+            }
             (Proof::Header(header), Authentication::Basic) => self.check_basic(&settings.host, header, from).await?,
             (Proof::Header(secret) | Proof::Secret(secret), _) => {
                 // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
@@ -148,14 +156,9 @@ impl Services {
                     self.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
                     return Err(Refusal::Unauthorized);
                 }
-                let role = match settings.authentication {
-                    Authentication::Secret => Role::Owner,
-                    // Only the oldest interface takes the secret key then, and that is about accounts.
-                    Authentication::Basic => Role::Host(settings.host.clone()),
-                };
                 (
                     Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?,
-                    role,
+                    Role::Host(settings.host.clone()),
                 )
             }
         };
