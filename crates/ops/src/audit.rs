@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use futures_util::future::BoxFuture;
 use setting::Properties;
+use sources::redact_urls;
 use storage::{AuditFilter, AuditLog, NewAuditEntry, Storage};
 
 use crate::operation::prelude::*;
@@ -321,6 +322,9 @@ impl Operation for ListAuditLog {
 
 impl AuditEntry {
     fn of(entry: storage::AuditEntry) -> Self {
+        // 0.1.0 recorded property values without redacting their URLs.
+        let is_property = entry.details.operation.starts_with("property.");
+        let shown = |value: String| if is_property { redact_urls(&value) } else { value };
         Self {
             id: entry.id.to_string(),
             at: entry.at,
@@ -329,8 +333,8 @@ impl AuditEntry {
             node: entry.details.node,
             operation: entry.details.operation,
             target: entry.details.target,
-            before: entry.details.before,
-            after: entry.details.after,
+            before: entry.details.before.map(shown),
+            after: entry.details.after.map(shown),
             outcome: entry.outcome,
         }
     }

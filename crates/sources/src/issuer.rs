@@ -215,7 +215,10 @@ impl Issuer {
             });
         let keys: Vec<_> = usable.take(KEYS_MAX).collect();
         if keys.is_empty() {
-            return Err(text!("{url} has no public key for signatures"));
+            return Err(text!(
+                "{url} has no public key for signatures",
+                url = crate::redact_urls(url)
+            ));
         }
         Ok(keys)
     }

@@ -63,7 +63,12 @@ impl JsonClient {
             scheme => scheme == "https",
         };
         let parsed = Url::parse(url).ok().filter(is_private);
-        parsed.ok_or_else(|| text!("\"{url}\" must begin with https://, unless allow_unencrypted is set"))
+        parsed.ok_or_else(|| {
+            text!(
+                "\"{url}\" must begin with https://, unless allow_unencrypted is set",
+                url = crate::redact_urls(url)
+            )
+        })
     }
 
     /// Sends a GET request; or a POST request, if there is a body with its media type.

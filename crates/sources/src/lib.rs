@@ -27,6 +27,7 @@ mod json_client;
 mod kinds;
 mod logins;
 mod password_hash;
+mod redact;
 mod registry;
 mod report;
 mod roles;
@@ -41,6 +42,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use account_source::{AccountSource, Answer, Listing, Person, Profile, SourceError};
 pub use kinds::{KINDS, Kind};
+pub use redact::redact_urls;
 pub use registry::Sources;
 pub use report::{LeftOut, SourceReport};
 pub use settings::{Settings, SourceConfig};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use sources::redact_urls;
 use storage::{Audit, NewValue, Scope};
 
 use super::{
@@ -212,7 +213,7 @@ async fn shown_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<S
     let is_secret = cx.properties.is_secret(name).await;
     let shown = |value: Option<String>| match value {
         Some(_) if is_secret => Audit::MASK.to_owned(),
-        value => value.unwrap_or_else(|| "not set".to_owned()),
+        value => redact_urls(value.as_deref().unwrap_or("not set")),
     };
     (stored.ok().map(shown), shown(new))
 }

@@ -1,5 +1,6 @@
 //! History of property changes, and undo.
 
+use sources::redact_urls;
 use storage::{Audit, Scope};
 
 use super::{
@@ -91,7 +92,7 @@ impl Operation for UndoPropertyChange {
     type Output = Property;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        let text = |value: Option<String>| value.unwrap_or_else(|| "not set".to_owned());
+        let text = |value: Option<String>| redact_urls(value.as_deref().unwrap_or("not set"));
         Some(match self.find(cx).await {
             Ok(change) => Entry::of(change.name)
                 .before(text(change.after))
@@ -141,6 +142,8 @@ impl UndoPropertyChange {
 impl PropertyChange {
     fn of(cx: Call<'_>, change: storage::PropertyChange) -> Self {
         let known = cx.properties.catalogue.find(&change.name);
+        let is_outbound = known.is_some_and(|known| known.effects.contains(&Effect::Outbound));
+        let shown = |value: String| if is_outbound { redact_urls(&value) } else { value };
         Self {
             label: known.map_or_else(|| Text::untranslated(&change.name), |known| known.label.into()),
             id: change.id.to_string(),
@@ -151,8 +154,8 @@ impl PropertyChange {
                 Scope::Node(name) => Some(name),
             },
             name: change.name,
-            before: change.before,
-            after: change.after,
+            before: change.before.map(shown),
+            after: change.after.map(shown),
         }
     }
 }

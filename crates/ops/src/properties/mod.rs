@@ -26,6 +26,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use sources::redact_urls;
 use storage::{Audit, Scope, Storage};
 
 pub(crate) use self::dependent::{change_list, read_and_set};
@@ -359,10 +360,10 @@ impl Property {
         };
         Self {
             name: definition.name.to_owned(),
-            value: if is_shown {
-                held.value
-            } else {
-                Value::Text(Audit::MASK.to_owned())
+            value: match held.value {
+                _ if !is_shown => Value::Text(Audit::MASK.to_owned()),
+                Value::Text(text) if definition.effects.contains(&Effect::Outbound) => Value::Text(redact_urls(&text)),
+                value => value,
             },
             is_secret: held.is_secret,
             problem: held.problem,

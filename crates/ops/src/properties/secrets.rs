@@ -120,6 +120,10 @@ impl Properties {
             }
             return self.sealed(definition.name, text).await;
         }
+        // The same for a redacted URL.
+        if definition.effects.contains(&Effect::Outbound) && text.contains(Audit::MASK) {
+            return Err(OpsError::Placeholder(definition.name));
+        }
         Ok(StoredValue {
             text: text.to_owned(),
             is_sealed: false,

@@ -1,6 +1,7 @@
 //! The one path by which operations change the value of a property.
 
 use setting::Definition;
+use sources::redact_urls;
 use storage::{Audit, NewValue, Scope};
 
 use crate::{operation::prelude::*, rooms::require_no_service_at};
@@ -35,7 +36,7 @@ pub(super) async fn write(
 
     for change in changes {
         if let Some(value) = change.value {
-            let value = if change.is_sealed { Audit::MASK } else { value };
+            let value = redact_urls(if change.is_sealed { Audit::MASK } else { value });
             tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "a property was set");
         }
     }
@@ -104,7 +105,7 @@ async fn require_no_redirected_secret(
     let is_set = |name: &str, is_replaced: bool| {
         let mut kept = rows
             .iter()
-            .filter(|row| row.name == name && !(is_replaced && row.scope == *scope));
+            .filter(|row| row.name == name && (!is_replaced || row.scope != *scope));
         let is_pinned = pins.get(name).is_some_and(|pin| !pin.value.to_string().is_empty());
         is_pinned || kept.any(|row| !row.text.as_ref().is_ok_and(String::is_empty))
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use setting::{Value, is_secret_name};
-use sources::{KINDS, Kind, SourceConfig, SourceReport};
+use sources::{KINDS, Kind, SourceConfig, SourceReport, redact_urls};
 use storage::Audit;
 
 use super::{Hosts, entry, find, stored};
@@ -293,6 +293,15 @@ impl SourceChange {
             // A form was sent back without a change of the secret.
             if text == Audit::MASK {
                 continue;
+            }
+            if text.contains(Audit::MASK) {
+                if before.get(name).is_some_and(|stored| redact_urls(stored) == text) {
+                    continue;
+                }
+                return Err(text!(
+                    "the address has changed: enter the setting {secret} again",
+                    secret = name
+                ));
             }
             let is_default = definitions
                 .iter()

@@ -10,7 +10,7 @@ mod change;
 use std::{collections::BTreeMap, time::Duration};
 
 use setting::{Value, Values};
-use sources::{Settings, SourceConfig};
+use sources::{Settings, SourceConfig, redact_urls};
 use storage::Audit;
 
 pub use change::*;
@@ -80,12 +80,11 @@ impl Operation for ListSources {
         let (mut hosts, mut sources) = (cx.properties.values().await?.read::<Settings>().by_host(), Vec::new());
         hosts.retain(|host, _| self.host.as_ref().is_none_or(|wanted| wanted == host));
         for (position, mut config) in hosts.into_values().flat_map(|configs| (1..).zip(configs)) {
-            for (_, secret) in config
-                .settings
-                .iter_mut()
-                .filter(|(name, _)| setting::is_secret_name(name))
-            {
-                Audit::MASK.clone_into(secret);
+            for (name, value) in &mut config.settings {
+                *value = match setting::is_secret_name(name) {
+                    true => Audit::MASK.to_owned(),
+                    false => redact_urls(value),
+                };
             }
             let SourceConfig {
                 host,

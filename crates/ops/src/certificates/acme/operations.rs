@@ -21,7 +21,11 @@ impl Operation for ShowAcme {
         Ok(AcmeOverview {
             hosts: found.hosts.iter().map(|host| cx.acme.host(&found, host, now)).collect(),
             enabled: found.settings.is_enabled,
-            directory_url: found.settings.directory,
+            // An owner's form sends the address back.
+            directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
+                true => found.settings.directory,
+                false => sources::redact_urls(&found.settings.directory),
+            },
             contact: found.settings.contact,
             wanted_hosts: found.settings.hosts,
             eab_key_id: found.settings.binding_id,
