@@ -6,6 +6,7 @@ mod barriers;
 mod binding;
 mod chat;
 mod client_state;
+mod device_logout;
 mod fence;
 mod flow_control;
 mod invitations;

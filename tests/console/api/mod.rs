@@ -4,6 +4,7 @@ mod account_data;
 mod bad_input;
 mod effects;
 mod integrations;
+mod leavers;
 mod matrix;
 pub(crate) mod program;
 mod resources;

@@ -11,6 +11,7 @@ mod http;
 mod ldap;
 mod order;
 mod outages;
+mod revocation;
 mod sign_on;
 mod sql;
 mod tokens;
