@@ -51,6 +51,7 @@ fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
         .post("/", "/backups/restore", &[("address", &alice)])
         .confirms("/backups", "The restore was started.");
     until(&mut owner, "/backups", "Added contacts: 0", TIMEOUT)?;
+    fixture.hearth(&["account", "unlock", &alice])?;
     fixture.hearth(&["admin", "grant", &alice, "--role", "read-only"])?;
     fixture.stranger().log_in(&alice, PASSWORD).redirects_to("/");
     owner

@@ -126,6 +126,7 @@ pub(crate) async fn restore_one_by_one(server: &Server) -> Result<()> {
     for address in ["juliet@localhost", "tybalt@localhost", ROOM] {
         run(server, &format!("backup restore {address} --yes"))?;
     }
+    run(server, "account unlock juliet@localhost")?;
     contains(
         &run(server, &format!("room affiliation list {ROOM}"))?,
         "paris@verona.example",

@@ -100,15 +100,15 @@ pub(super) async fn ask_password(_: Caller, _: Filled) -> Result<Form, OpsError>
 pub(super) async fn set_password(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
     let password = password_of(last(&filled)?)?;
-    let closed = caller
+    let changed = caller
         .call(SetPassword {
             jid: jid.clone(),
             password,
         })
-        .await?
-        .closed_sessions;
+        .await?;
+    let reminder = changed.reminder().map(|it| format!(" {it}")).unwrap_or_default();
     Ok(Report::note(format!(
-        "The password of {jid} was changed, {}.",
-        counted(closed, "session ends", "sessions end")
+        "The password of {jid} was changed, {}.{reminder}",
+        counted(changed.closed_sessions, "session ends", "sessions end")
     )))
 }

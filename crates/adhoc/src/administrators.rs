@@ -49,7 +49,13 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
         done.push((jid.clone(), granted.map(|()| "is now an owner".to_owned())));
     }
     for jid in owners.difference(&wanted) {
-        let revoked = caller.call(RevokeRole { jid: jid.to_owned() }).await;
+        let revoked = caller
+            .call(RevokeRole {
+                jid: jid.to_owned(),
+                transfer_to: None,
+                end: true,
+            })
+            .await;
         done.push((
             jid.clone(),
             revoked.map(|()| "is no longer an administrator".to_owned()),

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::sasl::scram::{Hash, Output};
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism, hashed_token};
-use storage::{AccountId, NewToken, Token, TokenId, within_login_timeout};
+use storage::{AccountId, DevicePassword, LoginVersions, NewToken, Token, TokenId, within_login_timeout};
 
 use crate::authenticator::{Authenticator, Inner, unavailable};
 use crate::exchange::Exchange;
@@ -238,8 +238,11 @@ impl Authenticator {
         let Some(key) = self.inner.token_key().await else {
             return Ok(None);
         };
-        let version = authenticated.credentials_version;
-        match self.issue(&key, account, version, client, mechanism, still_valid).await {
+        let login = LoginVersions {
+            credentials: authenticated.credentials_version,
+            revocations: authenticated.revocations_version,
+        };
+        match self.issue(&key, account, login, client, mechanism, still_valid).await {
             // The database may answer queries, but store nothing.
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Ok(None),
             issued => issued.map(Some),
@@ -273,7 +276,7 @@ impl Authenticator {
         &self,
         key: &TokenKey,
         account: AccountId,
-        credentials_version: i64,
+        login: LoginVersions,
         client: &str,
         mechanism: Mechanism,
         used: Option<TokenId>,
@@ -285,7 +288,8 @@ impl Authenticator {
             mechanism: mechanism.as_str().to_owned(),
             secret: seed.to_vec(),
             expires_at,
-            credentials_version,
+            credentials_version: login.credentials,
+            revocations_version: login.revocations,
         };
         let tokens = self.inner.storage.tokens();
         let is_issued = within_login_timeout(tokens.issue(account, client, &new, used)).await;
@@ -297,7 +301,9 @@ impl Authenticator {
     }
 }
 
-/// The client's id if it is valid: not empty, not too long and without NUL.
+/// The client's id if it is valid: not empty, not too long, without NUL, and not reserved for device passwords.
 fn valid_client_id(client: Option<&str>) -> Option<&str> {
-    client.filter(|client| !client.is_empty() && client.len() <= CLIENT_MAX_BYTES && !client.contains('\0'))
+    client
+        .filter(|client| !client.is_empty() && client.len() <= CLIENT_MAX_BYTES && !client.contains('\0'))
+        .filter(|client| !client.starts_with(DevicePassword::CLIENT_PREFIX))
 }

@@ -229,12 +229,13 @@ pub(crate) async fn take_over(
     request: &Element,
 ) -> Result<Resumed, ResumeError> {
     let version = client.credentials_version;
-    let resumed = match take_requested(server, account, client, request).await {
+    let resumed = match take_requested(server, account, client.clone(), request).await {
         Err(ResumeError::Failed(failed)) => return Err(Box::pin(explain(server, account, request, failed)).await),
         other => other?,
     };
+    resumed.bound.session.set_resumed_by(&client);
     // A change after this finds the session in the directory of this node, and closes it.
-    match server.router.is_login_valid(account, version).await {
+    match server.router.is_login_valid(&resumed.bound.session, &client).await {
         Ok(true) => {
             resumed.bound.session.set_credentials_version(version);
             Ok(resumed)

@@ -155,7 +155,13 @@ impl Handmade for NewPassword {
             jid,
         };
         client
-            .print(&request, |closed| Closed::line(&done, closed.closed_sessions))
+            .print(&request, |changed| {
+                let line = Closed::line(&done, changed.closed_sessions);
+                match changed.reminder() {
+                    Some(reminder) => format!("{line}\n{reminder}"),
+                    None => line,
+                }
+            })
             .await
     }
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use limits::{Batcher, Batches, Bound, Limit, Unit};
 use protocol::{
-    Condition, Jid, StanzaError, StreamCondition, StreamError, ns,
+    Condition, Jid, StanzaError, ns,
     xep::client_access::{Client, clients, password_reset_required},
 };
 use router::{Account, Answer, Context, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
@@ -196,10 +196,8 @@ async fn revoke(request: &Request, account: &Account) -> Answer {
         return Err(error.with_application(password_reset_required()));
     }
     devices.revoke(account.id, id).await.map_err(failed)?;
-    cx.reload_profile(account);
-    let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
-    // The client that asks gets the answer. It can leave by itself.
+    // The client that asks gets the answer. The next resync closes its session.
     let own = request.sender.as_ref().map(|session| session.generation);
-    cx.close_device(&account.jid, &device, &reason, own);
+    cx.access_changed(account, own).await;
     Ok(None)
 }

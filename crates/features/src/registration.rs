@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::{Authenticator, PasswordError};
 use protocol::{
-    Condition, Jid, StanzaError, StreamCondition, StreamError, ns,
+    Condition, Jid, StanzaError, ns,
     xep::register::{Register, SubmittedForm, registration_form},
 };
 use router::{Answer, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
@@ -131,9 +131,10 @@ impl Registration {
             .change_own_password(id, version, &device, &filled.password);
         let version = changed.await.map_err(|error| refusal(request, &error))?;
         session.set_credentials_version(version);
-        request.cx.reload_profile(&session.account);
-        // Other sessions may have logged in with a stolen password.
-        close_others(request, session);
+        request
+            .cx
+            .access_changed(&session.account, Some(session.generation))
+            .await;
         Ok(None)
     }
 
@@ -160,13 +161,6 @@ impl Registration {
         cx.forget_account(&account.jid);
         Ok(None)
     }
-}
-
-fn close_others(request: &Request, session: &Session) {
-    let reason = StreamError::with_text(StreamCondition::Reset, "the password has been changed");
-    request
-        .cx
-        .close_sessions(&session.account.jid, &reason, Some(session.generation));
 }
 
 fn refusal(request: &Request, error: &PasswordError) -> StanzaError {

@@ -15,7 +15,7 @@ use storage::IntegrationKind;
 /// An address that gets signed requests.
 pub(crate) struct Endpoint {
     pub(crate) url: String,
-    /// The key, or the reason why this server cannot decrypt it.
+    /// The key, or the reason why this server cannot send requests.
     pub(crate) key: Result<hmac::Key, String>,
     pub(crate) client: Client,
 }

@@ -103,7 +103,7 @@ impl Integrations {
         self.storage.events().set_filters(filters);
         for (stored, settings) in webhooks.into_iter().filter(|(_, it)| !it.paused) {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            loaded.lacks_key |= endpoint.key.is_err();
+            loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
             loaded
                 .webhooks
                 .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
@@ -111,7 +111,7 @@ impl Integrations {
         let mut asked = Vec::new();
         for (stored, settings) in hooks {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            loaded.lacks_key |= endpoint.key.is_err();
+            loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
             asked.push((
                 stored,
                 Hook::new(stored, &settings, endpoint, self.counts_of(stored)),
@@ -156,7 +156,12 @@ impl Integrations {
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Endpoint {
             url: url.to_owned(),
-            key: key.map_err(|error| error.to_string()),
+            // Without a key nothing is sent: a webhook's events wait, and a hook decides as on any failure.
+            key: if stored.is_disabled {
+                Err("disabled because its creator's access has ended".to_owned())
+            } else {
+                key.map_err(|error| error.to_string())
+            },
             client: match stored.is_of_owner {
                 true => Client::new(self.tls.clone()),
                 false => Client::for_the_internet(self.tls.clone(), transport::is_public),

@@ -40,6 +40,13 @@ impl Integrations {
         };
         for it in &all {
             let name = it.name.as_str();
+            if it.is_disabled {
+                warnings.push(Warning {
+                    is_serious: true,
+                    message: text!("{name} is disabled because its creator's access has ended"),
+                    advice: text!("check its address on the Integrations page, then save it again or remove it"),
+                });
+            }
             match it.kind {
                 IntegrationKind::Webhook | IntegrationKind::Feed => {
                     let backlog = self.storage.events().backlog(it.position).await?;

@@ -78,6 +78,8 @@ pub struct Account {
     pub(crate) large_request: tokio::sync::Mutex<()>,
     /// Notifies authenticated streams without a resource, which are in no directory.
     unbound_closed: Notify,
+    /// Credentials version below which the last notification closes them.
+    unbound_valid_from: AtomicI64,
 }
 
 /// Lock of an account's pushes: see [`Account::push_lock`].
@@ -112,6 +114,7 @@ impl Account {
             inbox_bytes: Arc::default(),
             large_request: tokio::sync::Mutex::default(),
             unbound_closed: Notify::default(),
+            unbound_valid_from: AtomicI64::new(0),
         }
     }
 
@@ -500,14 +503,20 @@ impl Account {
         self.pushed.clone().lock_owned().await
     }
 
-    /// Closes the authenticated streams that have no resource yet.
-    pub(crate) fn close_unbound(&self) {
+    /// Closes the authenticated streams that have no resource yet and whose credentials version is below `valid_from`.
+    pub(crate) fn close_unbound(&self, valid_from: i64) {
+        self.unbound_valid_from.store(valid_from, Ordering::Release);
         self.unbound_closed.notify_waiters();
     }
 
-    /// Waits until streams without a resource are to be closed, because the account has changed.
-    pub async fn unbound_closed(&self) {
-        self.unbound_closed.notified().await;
+    /// Waits until an unbound stream that authenticated with this credentials version is to be closed.
+    pub async fn unbound_closed(&self, credentials_version: i64) {
+        loop {
+            self.unbound_closed.notified().await;
+            if credentials_version < self.unbound_valid_from.load(Ordering::Acquire) {
+                return;
+            }
+        }
     }
 
     /// Locks the account's stored messages. Holders store messages, return them, or replay them to a session that

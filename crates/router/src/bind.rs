@@ -78,10 +78,6 @@ impl Router {
             let (holder, policy) = match binding.attempt().await {
                 Ok(()) => {
                     let session = binding.finish();
-                    // Binding does not check whether the device was logged out since it presented its token (XEP-0484).
-                    if session.client.mechanism.starts_with("HT-") {
-                        self.resync.request(Changed::Access(account.id));
-                    }
                     // Its host may have been removed during the login.
                     if !self.hosts().contains(session.jid.domain()) {
                         session.close(host_gone());
@@ -134,10 +130,7 @@ impl Router {
 
     /// Refuses a session whose login is no longer valid.
     async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
-        match self
-            .is_login_valid(&session.account, session.credentials_version())
-            .await
-        {
+        match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(outdated_login()),
             Err(error) => Err(self.unavailable("binding a resource", &error)),
@@ -148,9 +141,10 @@ impl Router {
     /// of the database.
     async fn start_session(self: &Arc<Self>, session: &Session) -> Result<Option<SessionData>, StanzaError> {
         let account = &session.account;
-        let Some(host) = self.hosts().id(account.jid.domain()).filter(|_| !account.is_anonymous) else {
+        if account.is_anonymous {
             return Ok(None);
-        };
+        }
+        let host = self.hosts().id(account.jid.domain()).ok_or_else(outdated_login)?;
         let (accounts, waiting_events) = (self.storage().accounts(), account.waiting_events());
         // Without another session, nobody adds a message to the archive that this one would not get.
         let with_archive = session.client.is_bind2
@@ -165,6 +159,7 @@ impl Router {
         );
         match within_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
+                self.check_device(session, data.revocations_version).await?;
                 resync::close_predecessors(self.directory(), account);
                 session.set_start(&data, waiting_events);
                 if account
@@ -175,7 +170,8 @@ impl Router {
                 }
                 Ok(Some(data))
             }
-            Ok(SessionStart::WithoutDatabase) => {
+            Ok(SessionStart::WithoutDatabase { revocations_version }) => {
+                self.check_device(session, revocations_version).await?;
                 self.resync.request(Changed::Access(account.id));
                 Ok(None)
             }
@@ -184,19 +180,44 @@ impl Router {
         }
     }
 
-    /// Whether a login is still valid: the account exists, is not locked, and has the same password.
-    /// `credentials_version` is that of the login.
+    /// Refuses a session whose device was logged out after it authenticated. Usually this needs no query.
+    async fn check_device(&self, session: &Session, revocations_version: i64) -> Result<(), StanzaError> {
+        if revocations_version <= session.client.revocations_version {
+            return Ok(());
+        }
+        match self.is_device_valid(session).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(outdated_login()),
+            Err(error) => Err(self.unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Whether the login that binds or resumes a session is still valid: the host is served, the account exists, is not
+    /// locked and has the same password, and the device was not logged out.
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn is_login_valid(&self, account: &Account, credentials_version: i64) -> Result<bool, StorageError> {
-        let host = self.hosts().id(account.jid.domain());
-        let (Some(local), Some(host), false) = (account.jid.local(), host, account.is_anonymous) else {
-            // Guests have no account. The sessions of a removed host are closed for that reason.
+    pub async fn is_login_valid(&self, session: &Session, client: &ClientInfo) -> Result<bool, StorageError> {
+        let account = &session.account;
+        if account.is_anonymous {
             return Ok(true);
+        }
+        let Some((host, local)) = self.hosts().id(account.jid.domain()).zip(account.jid.local()) else {
+            return Ok(false);
         };
+
         let accounts = self.storage().accounts();
-        within_login_timeout(accounts.is_login_valid(host, local, account.id, credentials_version)).await
+        let login = accounts.valid_login(host, local, account.id, client.credentials_version);
+        let Some(login) = within_login_timeout(login).await? else {
+            return Ok(false);
+        };
+        Ok(login.revocations_version <= client.revocations_version || self.is_device_valid(session).await?)
+    }
+
+    async fn is_device_valid(&self, session: &Session) -> Result<bool, StorageError> {
+        let id = session.account.id;
+        let stored = within_login_timeout(self.storage().accounts().access(&[id])).await?;
+        Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
     }
 }
 

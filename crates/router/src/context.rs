@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::{Jid, Stanza, StanzaError, StreamError, sasl::anonymous::is_guest_name};
+use protocol::{Jid, Stanza, StanzaError, sasl::anonymous::is_guest_name};
 use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
@@ -249,20 +249,9 @@ impl Context {
         self.router.make_available(session, presence, priority).await;
     }
 
-    /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. The session here with the generation
-    /// `spared` stays open.
-    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) {
-        self.router.close_sessions(account, reason, spared);
-    }
-
-    /// Closes the sessions of a device: [`Router::close_device`].
-    pub fn close_device(&self, account: &Jid, device: &storage::Device, reason: &StreamError, spared: Option<u64>) {
-        self.router.close_device(account, device, reason, spared);
-    }
-
-    /// Makes all nodes read the profile of an account again: [`Router::reload_profile`].
-    pub fn reload_profile(&self, account: &Account) {
-        self.router.reload_profile(account.jid.as_str());
+    /// Makes a committed revocation take effect at once: [`Router::access_changed`].
+    pub async fn access_changed(&self, account: &Account, spared: Option<u64>) {
+        self.router.access_changed(&account.jid, account.id, spared).await;
     }
 
     /// Prepares the deletion of an account: features clean up, and its sessions are closed.

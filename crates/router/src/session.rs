@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StreamError};
-use storage::LogId;
+use storage::{AccountAccess, LogId};
 use tokio::sync::Notify;
 
 use crate::{
@@ -61,6 +61,8 @@ pub struct Session {
     start: Mutex<Option<start::Start>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
+    /// The login that has last resumed the stream on this node.
+    resumed_by: Mutex<Option<Box<ClientInfo>>>,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
     /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
@@ -161,6 +163,7 @@ impl Session {
             start: Mutex::default(),
             credentials_version: AtomicI64::new(client.credentials_version),
             credentials_lock: tokio::sync::Mutex::default(),
+            resumed_by: Mutex::default(),
             address: Mutex::new(client.address),
             client,
             inbox,
@@ -206,6 +209,18 @@ impl Session {
     /// Records that the client has changed the password, or has logged in again to resume its stream.
     pub fn set_credentials_version(&self, version: i64) {
         self.credentials_version.store(version, Ordering::Release);
+    }
+
+    /// Records the login that resumes the stream (XEP-0198 §5), so that the session also ends with that device.
+    pub fn set_resumed_by(&self, client: &ClientInfo) {
+        *self.resumed_by.lock() = Some(Box::new(client.clone()));
+    }
+
+    /// Whether the device that opened or resumed the session has been logged out since.
+    pub(crate) fn is_device_revoked(&self, access: &AccountAccess) -> bool {
+        let is_revoked =
+            |client: &ClientInfo| access.is_device_revoked(&client.id, self.resource(), client.revocations_version);
+        is_revoked(&self.client) || self.resumed_by.lock().as_deref().is_some_and(is_revoked)
     }
 
     /// Held from before a client changes its password until [`Self::set_credentials_version`], so that a resync does not

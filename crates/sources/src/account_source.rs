@@ -61,8 +61,10 @@ pub struct Person {
     pub profile: Profile,
     /// Names of the person's groups. `None`: not known now, so they stay as they are.
     pub groups: Option<Vec<String>>,
-    /// A text that changes with the password. Login tokens end then. It is stored, so it must not reveal the password.
+    /// A text that changes with the password. Earlier logins end then. It is stored, so it must not reveal the password.
     pub password_version: Option<String>,
+    /// Whether `password_version` also changes with any other attribute of the person's entry.
+    pub is_password_version_coarse: bool,
     /// A text that changes with the photo; empty without a photo. `None`: not known now.
     pub photo_version: Option<String>,
     /// The issuer of a token, and its lasting id of the person. Nobody with another id gets the account.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
-use protocol::{Element, Jid, StreamCondition, StreamError, ns, xep::search::names_in_vcard};
+use protocol::{Element, Jid, ns, xep::search::names_in_vcard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::{
-    AccountId, Creation, Credentials, HostId, ListQuota, NewAccount, NewAccountData, OriginKind, SourceLink,
+    AccountId, Creation, Credentials, HostId, ListQuota, NewAccount, NewAccountData, OriginKind, RevocationEvent,
+    SourceLink,
 };
 use text::text;
 
@@ -147,14 +148,16 @@ impl Sources {
             ..before.clone()
         };
         after.pin_subject(person)?;
+        let noticed = after.follow_password(person, occasion);
         // Many tokens have no profile at all.
         let profile = Some(person.profile.cleaned())
             .filter(|it| *it != Profile::default())
             .unwrap_or_else(|| before.profile.clone());
+        // A photo that cannot be read must not delay a revocation.
         let photo_version = person
             .photo_version
             .as_ref()
-            .filter(|version| **version != before.photo_version);
+            .filter(|version| **version != before.photo_version && noticed.is_none());
         if profile != before.profile
             || photo_version.is_some()
             || occasion == (Occasion::Comparison { has_profile: false })
@@ -168,10 +171,6 @@ impl Sources {
                     (profile, photo_version.unwrap_or(&before.photo_version).clone());
             }
         }
-        // A list may be older than the last login.
-        if occasion == Occasion::Login || before.password_version.is_none() {
-            after.password_version = person.password_version.clone().or(after.password_version);
-        }
         if let Some(groups) = person.groups.as_ref().filter(|_| occasion == Occasion::Login) {
             after.groups = digest(&groups.join("\0"));
             if after.groups != before.groups || account.link.left_at.is_some() {
@@ -181,21 +180,19 @@ impl Sources {
         if after == before && !is_taken_over && account.link.left_at.is_none() {
             return Ok(Some(AccountChange::SameCredentials));
         }
-        let has_new_password = before.password_version.is_some() && after.password_version != before.password_version;
         if !self
             .storage
             .accounts()
-            .relink(account.id, &account.link, &after.link(source), has_new_password)
+            .relink(account.id, &account.link, &after.link(source), noticed)
             .await?
         {
             return Ok(None);
         }
         if is_taken_over {
             tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has taken over an account");
-            // RFC 6120 §4.9.3.16: the client should log in again.
-            self.close(jid, StreamCondition::Reset, "the password has been changed");
         }
-        Ok(Some(if is_taken_over || has_new_password {
+        Ok(Some(if is_taken_over || noticed.is_some() {
+            self.access_changed(jid, account.id).await;
             AccountChange::NewCredentials
         } else {
             AccountChange::SameCredentials
@@ -216,7 +213,7 @@ impl Sources {
                 || self
                     .storage
                     .accounts()
-                    .relink(account.id, &account.link, &link, false)
+                    .relink(account.id, &account.link, &link, None)
                     .await?
             {
                 return Ok(());
@@ -238,25 +235,19 @@ impl Sources {
         if !self
             .storage
             .accounts()
-            .relink(account.id, &account.link, &link, false)
+            .relink(account.id, &account.link, &link, None)
             .await?
         {
             return Err(changed_meanwhile());
         }
         tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has dropped a person; their sessions end");
-        self.close(
-            jid,
-            StreamCondition::NotAuthorized,
-            "your organisation has no active account with this name",
-        );
+        self.access_changed(jid, account.id).await;
         Ok(())
     }
 
-    pub(crate) fn close(&self, jid: &Jid, condition: StreamCondition, text: &'static str) {
+    pub(crate) async fn access_changed(&self, jid: &Jid, account: AccountId) {
         if let Some(router) = self.router() {
-            // The push registrations are gone.
-            router.reload_profile(jid.as_str());
-            router.close_sessions(jid, &StreamError::with_text(condition, text), None);
+            Box::pin(router.access_changed(jid, account, None)).await;
         }
     }
 }
@@ -264,6 +255,24 @@ impl Sources {
 impl Remembered {
     fn of(link: &SourceLink) -> Self {
         serde_json::from_str(&link.data).unwrap_or_default()
+    }
+
+    /// Takes over the person's password version, and returns the event if it has changed. A sync reads the accounts before
+    /// the backend's list, so `relink` rejects a version that is older than that of a concurrent login.
+    fn follow_password(&mut self, person: &Person, occasion: Occasion) -> Option<RevocationEvent> {
+        let version = person.password_version.as_ref()?;
+        // Some directories touch the entry at every bind, so each sync would log the person out.
+        if person.is_password_version_coarse && occasion != Occasion::Login && self.password_version.is_some() {
+            return None;
+        }
+
+        let before = self.password_version.replace(version.clone())?;
+        let event = if person.is_password_version_coarse {
+            RevocationEvent::BackendEntryChanged
+        } else {
+            RevocationEvent::BackendPasswordChanged
+        };
+        (before != *version).then_some(event)
     }
 
     fn to_json(&self) -> String {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use protocol::{Jid, StreamCondition};
+use protocol::Jid;
 use storage::{Account, AccountId, HostId, SignOn};
 use text::{Text, Translatable, text};
 
@@ -81,11 +81,11 @@ impl Sources {
     pub async fn forget(&self, source: &SourceConfig) -> Result<(), SourceError> {
         self.revoke_roles(source).await?;
         let (accounts, host) = (self.storage.accounts(), self.host_id(&source.host).await?);
-        for name in accounts.end_access_by_source(host, &source.name).await? {
+        for (account, name) in accounts.end_access_by_source(host, &source.name).await? {
             if let Ok(jid) = Jid::from_parts(Some(&name), &source.host, None)
                 && self.router().is_some_and(|router| router.has_sessions(&jid))
             {
-                self.close(&jid, StreamCondition::Reset, "the source of this account was removed");
+                self.access_changed(&jid, account).await;
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -184,8 +184,7 @@ impl Sources {
         self.storage.accounts().end_sign_on(account, &source.name).await?;
         if let Some((_, jid)) = self.account_at(&source.host, account).await? {
             tracing::info!(target: "sources", account = %jid, source = source.name, "a single sign-on has ended, with its device passwords");
-            // RFC 6120 §4.9.3.16: clients that have another password log in again.
-            self.close(&jid, StreamCondition::Reset, "the single sign-on has ended");
+            self.access_changed(&jid, account).await;
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ impl Sources {
             return Ok(true);
         } else if administrators.is_last_owner(account).await? {
             tracing::warn!(target: "sources", account = %jid, "the last owner has lost the role at the provider; add another owner with `hearth admin grant`");
-            self.storage.console_sessions().remove_all(account).await?;
+            administrators.revoke_all_but_role(account).await?;
             return Ok(false);
         }
         let entry = NewAuditEntry {

@@ -2,25 +2,38 @@
 
 use std::collections::HashMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::db::{AT_ONCE, Transaction, Value, args, many, padded};
 use crate::{AccountId, Accounts, Device, Lock, StorageError};
 
 /// Number of device revocations kept per account; several times the number of devices it can have.
 const REVOCATIONS_MAX: i64 = 256;
 
+/// The state of an account at a login. A later revocation exceeds one of these versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoginVersions {
+    /// See [`Login::credentials_version`](crate::Login::credentials_version).
+    pub credentials: i64,
+    /// See [`Login::revocations_version`](crate::Login::revocations_version).
+    pub revocations: i64,
+}
+
 /// What an account's sessions are validated against.
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AccountAccess {
     /// The prepared localpart of the account's JID.
     pub localpart: String,
     /// Whether a lock is in force.
     pub is_locked: bool,
+    /// Whether its authentication backend has removed or disabled the user.
+    pub has_left: bool,
     /// See [`Login::credentials_version`](crate::Login::credentials_version).
     pub credentials_version: i64,
     revocations: Vec<DeviceRevocation>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct DeviceRevocation {
     version: i64,
     client: String,
@@ -28,6 +41,17 @@ struct DeviceRevocation {
 }
 
 impl AccountAccess {
+    /// A copy with only the newest device logouts, small enough to send to other nodes.
+    #[must_use]
+    pub fn abridged(&self) -> Self {
+        const NEWEST: usize = 8;
+        let mut copy = self.clone();
+        copy.revocations
+            .sort_by_key(|revoked| std::cmp::Reverse(revoked.version));
+        copy.revocations.truncate(NEWEST);
+        copy
+    }
+
     /// Whether a device was logged out (XEP-0494) after a login with this
     /// [`revocations_version`](crate::Login::revocations_version). `client` is empty for a client without an ID.
     #[must_use]
@@ -47,8 +71,8 @@ impl Accounts {
     #[crate::boxed]
     pub async fn access(&self, accounts: &[AccountId]) -> Result<HashMap<AccountId, AccountAccess>, StorageError> {
         const READ: &str = concat!(
-            "SELECT a.id, a.localpart, a.credentials_version, a.locked, a.locked_until, r.version, r.client, r.resource \
-             FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.id IN (",
+            "SELECT a.id, a.localpart, a.credentials_version, a.locked, a.locked_until, r.version, r.client, r.resource, \
+             a.left_source_at FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.id IN (",
             many!("?"),
             ")"
         );
@@ -63,6 +87,7 @@ impl Accounts {
                 let access = found.entry(row.account(0)?).or_insert(AccountAccess {
                     localpart: row.text(1)?,
                     is_locked: row.flag(3)? && lock.is_in_force(self.clock.now()),
+                    has_left: row.maybe_int(8)?.is_some(),
                     credentials_version: row.int(2)?,
                     revocations: Vec::new(),
                 });

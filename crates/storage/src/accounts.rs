@@ -10,8 +10,8 @@ use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
 use crate::{
-    AskNodes, Changed, HostId, Log, ServerClock, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub,
-    rooms,
+    AskNodes, Changed, HostId, Log, RevocationEvent, ServerClock, SourceLink, StorageError, audit_erasure,
+    deleted_accounts, pubsub, rooms,
 };
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
@@ -150,7 +150,10 @@ impl Accounts {
                 return Ok(false);
             }
             self.log.events.write_of_account(&mut tx, account, event).await?;
-            tx.journal(Changed::Access(account)).await?;
+            match lock {
+                Some(_) => tx.revoke(account, RevocationEvent::Locked).await?,
+                None => tx.journal(Changed::Access(account)).await?,
+            }
             tx.commit().await.map(|()| true)
         };
         self.logins.changing(Some(account), change).await
@@ -194,12 +197,12 @@ impl Accounts {
             .events
             .write_of_account(&mut tx, account, EventData::AccountDeleted)
             .await?;
+        tx.revoke(account, RevocationEvent::Deleted).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
         if let Some(row) = row.filter(|_| deleted > 0) {
             Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
-        tx.journal(Changed::Access(account)).await?;
         tx.commit().await?;
         Ok((left, deleted))
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, Transaction, args};
-use crate::{AccountId, Clock, HostId, StorageError};
+use crate::grants::{Extent, Holders};
+use crate::{AccountId, Clock, HostId, Parent, RevocationEvent, StorageError};
 
 /// Role of an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +54,8 @@ pub enum RoleChange {
 /// All administrators.
 #[derive(Clone)]
 pub struct Administrators {
-    db: Db,
-    clock: Arc<dyn Clock>,
+    pub(crate) db: Db,
+    pub(crate) clock: Arc<dyn Clock>,
 }
 
 impl Administrators {
@@ -117,7 +118,8 @@ impl Administrators {
         is_only(&rows, account)
     }
 
-    /// Grants a role to an account. Replaces an earlier role. Links for a new password of the account end.
+    /// Grants a role to an account. Replaces an earlier role. This is a [`RevocationEvent::RoleGranted`] or a
+    /// [`RevocationEvent::RoleReduced`].
     #[crate::boxed]
     pub async fn grant(&self, account: AccountId, role: Role, by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
@@ -139,24 +141,56 @@ impl Administrators {
         self.put(tx, account, Role::Owner, by).await
     }
 
-    /// Removes the role of an account, its console sessions and its API tokens.
+    /// Removes the role of an account. This is a [`RevocationEvent::RoleRevoked`].
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId) -> Result<RoleChange, StorageError> {
+        self.revoke_with_successor(account, None).await
+    }
+
+    /// Like [`Self::revoke`], but first transfers the [transferable](crate::GrantKind::is_transferable) grants.
+    ///
+    /// # Errors
+    /// [`StorageError::Conflict`] if the successor is not an active owner.
+    #[crate::boxed]
+    pub async fn revoke_with_successor(
+        &self,
+        account: AccountId,
+        successor: Option<AccountId>,
+    ) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
         if is_only(&tx.rows(OWNERS, args![]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
-        let taken = tx
-            .execute("DELETE FROM administrators WHERE account_id = ?", args![account])
-            .await?;
-        if taken == 0 {
+        if tx.role_of(account).await?.is_none() {
             return Ok(RoleChange::NoAdministrator);
         }
-        tx.end_console_logins(account).await?;
-        tx.execute("DELETE FROM api_tokens WHERE account_id = ?", args![account])
-            .await?;
+
+        if let Some(successor) = successor {
+            let parent = Parent {
+                account: Some(successor),
+                role: Some(Role::Owner),
+                token: None,
+            };
+            tx.hold_parent(&parent, self.clock.now()).await?;
+            tx.lock_account(account).await?;
+            tx.transfer_grants(account, successor).await?;
+        }
+        tx.revoke(account, RevocationEvent::RoleRevoked).await?;
         tx.commit().await?;
         Ok(RoleChange::Done)
+    }
+
+    /// Revokes everything that derives from the role of the last owner, whose role itself cannot be revoked.
+    #[crate::boxed]
+    pub async fn revoke_all_but_role(&self, account: AccountId) -> Result<(), StorageError> {
+        let mut tx = self.begin().await?;
+        tx.revoke_within(
+            Holders::Account(account),
+            RevocationEvent::RoleRevoked,
+            Extent::ExceptRole,
+        )
+        .await?;
+        tx.commit().await
     }
 
     /// Starts a change. Changes run one after another, on all nodes.
@@ -179,18 +213,24 @@ impl Administrators {
     ) -> Result<RoleChange, StorageError> {
         const ADD: &str =
             "INSERT INTO administrators (account_id, role, host_id, granted_at, granted_by) VALUES (?, ?, ?, ?, ?)";
+        let is_change = tx.role_of(account).await?.is_some_and(|before| before != role);
+        let (event, extent) = match role {
+            Role::Host(host) if is_change => (RevocationEvent::RoleReduced, Extent::BeyondHost(host)),
+            Role::ReadOnly if is_change => (RevocationEvent::RoleReduced, Extent::All),
+            Role::Owner | Role::Host(_) | Role::ReadOnly => (RevocationEvent::RoleGranted, Extent::All),
+        };
+        tx.revoke_within(Holders::Account(account), event, extent).await?;
+
         tx.execute("DELETE FROM administrators WHERE account_id = ?", args![account])
             .await?;
         let values = args![account, role.word(), role.host(), self.clock.now(), by];
         tx.execute(ADD, values).await?;
-        // Somebody with fewer rights may have such a link.
-        tx.end_password_links(account).await?;
         tx.commit().await?;
         Ok(RoleChange::Done)
     }
 }
 
-const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
+pub(crate) const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
 const OWNERS: &str = "SELECT account_id FROM administrators WHERE role = 'owner' LIMIT 2";
 
 /// Returns `true` if the rows contain only this account.

@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, Row, args, key};
-use crate::{AccountId, Clock, Role, StorageError};
+use crate::grants::{Extent, Holders};
+use crate::{AccountId, Clock, Parent, RevocationEvent, Role, StorageError};
 
 /// A token to be stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub struct NewApiToken {
     pub name: String,
     /// The account that owns the token.
     pub account: AccountId,
+    /// The authority that creates it. A token created with another token ends with that one.
+    pub parent: Parent,
     /// The token's role. It never has more rights than the account.
     pub role: Role,
     /// Expiry time; `None` for no expiry.
@@ -92,8 +95,8 @@ impl ApiTokens {
     /// [`StorageError::TooLarge`] if the name is too long.
     #[crate::boxed]
     pub async fn add(&self, token_hash: &[u8], token: &NewApiToken) -> Result<ApiTokenAdded, StorageError> {
-        const ADD: &str = "INSERT INTO api_tokens (name, token_hash, account_id, role, host_id, created_at, expires_at) \
-                           VALUES (?, ?, ?, ?, ?, ?, ?)";
+        const ADD: &str = "INSERT INTO api_tokens (name, token_hash, account_id, role, host_id, created_at, expires_at, \
+                           parent_token) VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
         const SCOPES: &str = "INSERT INTO api_token_scopes (token_name, scopes) VALUES (?, ?)";
         let name = key(
             StaticText("the token's name, in bytes,"),
@@ -111,9 +114,19 @@ impl ApiTokens {
             return Ok(ApiTokenAdded::TooMany);
         }
         let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now());
-        let values = args![name, token_hash, token.account, role, host, now, token.expires_at];
+        let values = args![
+            name,
+            token_hash,
+            token.account,
+            role,
+            host,
+            now,
+            token.expires_at,
+            token.parent.token.as_deref()
+        ];
         let add = async {
             let mut tx = self.db.begin().await?;
+            tx.hold_parent(&token.parent, now).await?;
             tx.execute(ADD, values).await?;
             if !token.scopes.is_empty() {
                 let scopes = serde_json::Value::from(token.scopes.clone()).to_string();
@@ -172,14 +185,30 @@ impl ApiTokens {
             .map(|_| ())
     }
 
-    /// Deletes a token. Returns `false` if it does not exist.
+    /// Applies [`RevocationEvent::TokenRevoked`] to a token and its descendants. Returns `false` if it does not exist.
     #[crate::boxed]
     pub async fn remove(&self, name: &str) -> Result<bool, StorageError> {
-        let removed = self
-            .db
-            .execute("DELETE FROM api_tokens WHERE name = ?", args![name])
+        const OWNER: &str = "SELECT account_id FROM api_tokens WHERE name = ?";
+        const CHILDREN: &str = "SELECT name FROM api_tokens WHERE account_id = ? AND parent_token = ?";
+        let mut tx = self.db.begin().await?;
+        let Some(row) = tx.row(OWNER, args![name]).await? else {
+            return Ok(false);
+        };
+        let account = row.account(0)?;
+
+        let mut pending = vec![name.to_owned()];
+        while let Some(name) = pending.pop() {
+            tx.revoke_within(
+                Holders::Account(account),
+                RevocationEvent::TokenRevoked,
+                Extent::Token(&name),
+            )
             .await?;
-        Ok(removed > 0)
+            for child in tx.rows(CHILDREN, args![account, name.as_str()]).await? {
+                pending.push(child.text(0)?);
+            }
+        }
+        tx.commit().await.map(|()| true)
     }
 }
 

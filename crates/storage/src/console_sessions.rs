@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::db::{Db, Row, Transaction, args};
-use crate::{AccountId, Role, ServerClock, StorageError};
+use crate::db::{Db, Row, args};
+use crate::{AccountId, RevocationEvent, Role, ServerClock, StorageError};
 
 /// A login session, with the account's current rights.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,13 +197,12 @@ impl ConsoleSessions {
             .collect()
     }
 
-    /// Ends all sessions and pending logins of an account. Returns the number of sessions.
+    /// Applies [`RevocationEvent::SecondFactorReset`], which ends an account's sessions and pending logins.
     #[crate::boxed]
-    pub async fn remove_all(&self, account: AccountId) -> Result<u64, StorageError> {
+    pub async fn remove_all(&self, account: AccountId) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        let ended = tx.end_console_logins(account).await?;
-        tx.commit().await?;
-        Ok(ended)
+        tx.revoke(account, RevocationEvent::SecondFactorReset).await?;
+        tx.commit().await
     }
 
     /// Finds a valid session by the hash of its token. The account must still be an administrator.
@@ -244,19 +243,6 @@ impl ConsoleSessions {
             .execute("DELETE FROM console_sessions WHERE token_hash = ?", args![token_hash])
             .await
             .map(|_| ())
-    }
-}
-
-impl Transaction {
-    /// Ends all console sessions and pending logins of an account. Returns the number of sessions.
-    pub(crate) async fn end_console_logins(&mut self, account: AccountId) -> Result<u64, StorageError> {
-        self.execute(
-            "DELETE FROM console_pending_logins WHERE account_id = ?",
-            args![account],
-        )
-        .await?;
-        self.execute("DELETE FROM console_sessions WHERE account_id = ?", args![account])
-            .await
     }
 }
 

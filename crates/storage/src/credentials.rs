@@ -6,7 +6,8 @@ use events::EventData;
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Row, Sql, Transaction, Value, args};
-use crate::{AccountId, Accounts, Changed, PushDevice, StorageError};
+use crate::grants::{Extent, Holders};
+use crate::{AccountId, Accounts, PushDevice, RevocationEvent, StorageError};
 
 /// The SCRAM keys of an account, one set per hash function.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -100,9 +101,8 @@ enum Condition<'a> {
 }
 
 impl Accounts {
-    /// Stores the credentials of a new password. In the same transaction it revokes all tokens and all links for a new
-    /// password, ends all console sessions and deletes all push registrations: somebody who had access before must not
-    /// keep it. Returns `false` if the account does not exist.
+    /// Stores the credentials of a new password. This is a [`RevocationEvent::PasswordChanged`].
+    /// Returns `false` if the account does not exist.
     #[crate::boxed]
     pub async fn change_credentials(&self, account: AccountId, to: &Credentials) -> Result<bool, StorageError> {
         let change = self.replace_credentials(account, None, to);
@@ -148,33 +148,30 @@ impl Accounts {
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
         // A new password also lets somebody in whom a source had dropped before it was removed.
-        const SET_VERSION: &str = "UPDATE accounts SET credentials_version = ?, left_source_at = NULL WHERE id = ?";
+        const READMIT: &str = "UPDATE accounts SET left_source_at = NULL WHERE id = ?";
         let mut tx = self.db.begin().await?;
         let Some(current) = tx.lock_credentials(account).await? else {
             return Ok(None);
         };
-        let (is_met, spared) = match condition {
-            None => (true, None),
-            Some(Condition::Version(version, device)) => (version == current, Some(device)),
-            Some(Condition::Link(token_hash)) => (tx.use_password_link(account, token_hash).await?, None),
+        let (is_met, extent) = match condition {
+            None => (true, Extent::All),
+            Some(Condition::Version(version, device)) => (version == current, Extent::ExceptPushOf(device)),
+            Some(Condition::Link(token_hash)) => (tx.use_password_link(account, token_hash).await?, Extent::All),
         };
         if !is_met {
             return Ok(None);
         }
         put_credentials(&mut tx, account, to).await?;
-        let next = current.max(tx.version_floor()) + 1;
-        tx.execute(SET_VERSION, args![next, account]).await?;
-        tx.end_push(account, spared).await?;
-        tx.end_logins(account).await?;
-        tx.end_device_passwords(account).await?;
+        tx.execute(READMIT, args![account]).await?;
+        tx.revoke_within(Holders::Account(account), RevocationEvent::PasswordChanged, extent)
+            .await?;
         self.log
             .events
             .write_of_account(&mut tx, account, EventData::PasswordChanged)
             .await?;
-        tx.journal(Changed::Access(account)).await?;
-        tx.journal(Changed::Profile(account)).await?;
+        let next = tx.lock_credentials(account).await?;
         tx.commit().await?;
-        Ok(Some(next))
+        Ok(next)
     }
 
     /// Replaces credentials by stronger ones for the same password. Returns `false` and changes nothing if they are no
@@ -216,16 +213,6 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Revokes the tokens, the logins in browsers, and the links for a new password.
-    pub(crate) async fn end_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
-        self.execute("DELETE FROM tokens WHERE account_id = ?", args![account])
-            .await?;
-        self.end_console_logins(account).await?;
-        self.execute("DELETE FROM user_sessions WHERE account_id = ?", args![account])
-            .await?;
-        self.end_password_links(account).await.map(|_| ())
-    }
-
     /// Locks the account's row until the transaction ends, and returns the version of its credentials. `None` if the
     /// account does not exist.
     pub(crate) async fn lock_credentials(&mut self, account: AccountId) -> Result<Option<i64>, StorageError> {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use text::StaticText;
 
-use crate::db::{Row, Transaction, args};
+use crate::db::{Row, args};
 use crate::{AccountId, Credentials, Devices, StorageError};
 
 /// The password of a device.
@@ -87,13 +87,6 @@ impl Devices {
 const VALID: &str = "SELECT client, password_hash, password_keys, password_source, password_expires_at FROM devices \
                      WHERE account_id = ? AND password_hash IS NOT NULL \
                      AND (password_expires_at IS NULL OR password_expires_at > ?) ORDER BY id";
-
-impl Transaction {
-    pub(crate) async fn end_device_passwords(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const END: &str = "DELETE FROM devices WHERE account_id = ? AND password_hash IS NOT NULL";
-        self.execute(END, args![account]).await.map(|_| ())
-    }
-}
 
 impl DevicePassword {
     /// Beginning of [`Self::client`]. Clients cannot choose such an id.

@@ -7,8 +7,9 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
+use crate::grants::{Extent, Holders};
 use crate::login_cache::LoginCache;
-use crate::{AccountId, Changed, Cutoff, ServerClock, StorageError};
+use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
 
 /// ID of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -35,7 +36,7 @@ pub struct Device {
     pub id: DeviceId,
     /// Id that the client keeps, as in its login tokens; empty for clients without one.
     pub client: String,
-    /// Resource of its last session.
+    /// Resource of its last session; empty if it never had one.
     pub resource: String,
     /// Name or URL of its software.
     pub software: Option<String>,
@@ -128,6 +129,7 @@ impl Devices {
             ") GROUP BY account_id HAVING COUNT(*) > ?"
         );
         const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? AND password_hash IS NULL \
+                               AND client NOT IN (SELECT t.client FROM tokens t WHERE t.account_id = devices.account_id) \
                                ORDER BY last_seen DESC, id DESC LIMIT 100 OFFSET ?";
         let mut values = padded(accounts);
         values.push(Self::MAX_PER_ACCOUNT.into());
@@ -147,8 +149,36 @@ impl Devices {
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<Device>, StorageError> {
         const LIST: &str = concat!(select!(), " ORDER BY devices.last_seen DESC, devices.id DESC");
+        self.add_token_holders(account).await?;
         let rows = self.db.rows(LIST, args![self.clock.now(), account]).await?;
         rows.iter().map(Device::read).collect()
+    }
+
+    /// Adds the clients that hold a token (XEP-0484) but are not recorded, for example because they never bound a
+    /// resource. Doing this here spares every login a statement.
+    async fn add_token_holders(&self, account: AccountId) -> Result<(), StorageError> {
+        const UNLISTED: &str = "SELECT client, MAX(created_at) FROM tokens WHERE account_id = ? AND expires_at > ? \
+             AND client NOT IN (SELECT d.client FROM devices d WHERE d.account_id = ?) GROUP BY client";
+        const ADD: &str =
+            "INSERT INTO devices (account_id, client, resource, first_seen, last_seen) VALUES (?, ?, '', ?, ?)";
+        for row in self
+            .db
+            .rows(UNLISTED, args![account, self.clock.now(), account])
+            .await?
+        {
+            let client = row.text(0)?;
+            let issued_at = row.int(1)?;
+            match self
+                .db
+                .execute(ADD, args![account, client.as_str(), issued_at, issued_at])
+                .await
+            {
+                // A conflict means that its login has just been recorded.
+                Ok(_) | Err(StorageError::Conflict(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Reads one of the account's devices.
@@ -166,29 +196,21 @@ impl Devices {
     }
 
     async fn end_access(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
-        const DELETE_TOKENS: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
-        // Clients without an id differ only in their resources.
-        const DELETE_PUSH: &str = "DELETE FROM push_services \
-                                   WHERE account_id = ? AND (resource = ? OR (client = ? AND client <> ''))";
-        // The device password of a browser expires with its login at the page for users, which could make a new one.
-        const END_BROWSER: &str = "DELETE FROM user_sessions WHERE account_id = ? \
-                                   AND expires_at = (SELECT password_expires_at FROM devices WHERE id = ?)";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         let row = tx.row(GET, args![self.clock.now(), account, id.0]).await?;
         let Some(device) = row.as_ref().map(Device::read).transpose()? else {
             return Ok(None);
         };
-        let (resource, client) = (device.resource.as_str(), device.client.as_str());
-        tx.execute(DELETE_TOKENS, args![account, client]).await?;
-        tx.execute(DELETE_PUSH, args![account, resource, client]).await?;
-        tx.execute(END_BROWSER, args![account, id.0]).await?;
-        if device.has_own_password || !device.knows_password {
+        tx.revoke_within(
+            Holders::Account(account),
+            RevocationEvent::DeviceLoggedOut,
+            Extent::Device(&device),
+        )
+        .await?;
+        if !device.knows_password {
             tx.execute(DELETE, args![id.0]).await?;
         }
-        tx.record_revocation(account, &device).await?;
-        tx.journal(Changed::Access(account)).await?;
-        tx.journal(Changed::Profile(account)).await?;
         tx.commit().await?;
         Ok(Some(device))
     }

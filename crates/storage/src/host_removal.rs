@@ -1,7 +1,8 @@
 //! Disabling, enabling and deleting hosts.
 
 use crate::db::{Transaction, args};
-use crate::{AccountId, HostId, Hosts, LogOwner, Roster, StorageError, audit_erasure, pubsub, rooms};
+use crate::grants::{Extent, Holders};
+use crate::{AccountId, HostId, Hosts, LogOwner, RevocationEvent, Roster, StorageError, audit_erasure, pubsub, rooms};
 use events::EventData;
 
 /// Result of a change to a host.
@@ -43,6 +44,10 @@ impl Hosts {
         }
         let at = is_disabled.then(|| self.clock.now_micros());
         tx.execute(SET, args![at, host.get()]).await?;
+        if is_disabled {
+            tx.revoke_within(Holders::Host(host), RevocationEvent::HostDisabled, Extent::All)
+                .await?;
+        }
         tx.commit().await?;
         self.db.notify().await;
         Ok(HostChange::Done(()))
@@ -110,12 +115,8 @@ impl Hosts {
         const OWNER: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
                              WHERE a.role = 'owner' AND c.host_id <> ? LIMIT 1";
         const ANY_OWNER: &str = "SELECT account_id FROM administrators WHERE role = 'owner' LIMIT 1";
-        const TOKENS: &str = "DELETE FROM api_tokens WHERE host_id = ? OR account_id IN \
-                              (SELECT id FROM accounts WHERE host_id = ?)";
-        const POWER: &str = "DELETE FROM administrators WHERE host_id = ? OR account_id IN \
-                             (SELECT id FROM accounts WHERE host_id = ?)";
-        const LOGINS: &str =
-            "DELETE FROM console_sessions WHERE account_id IN (SELECT id FROM accounts WHERE host_id = ?)";
+        const TOKENS: &str = "DELETE FROM api_tokens WHERE host_id = ?";
+        const ADMINISTRATORS: &str = "SELECT account_id FROM administrators WHERE host_id = ?";
         let mut tx = self.begin().await?;
         tx.execute(COUNT, args![]).await?;
         let Some(host) = find(&mut tx, domain).await? else {
@@ -128,10 +129,14 @@ impl Hosts {
         if has_owner && tx.row(OWNER, args![host.get()]).await?.is_none() {
             return Ok(HostChange::LastOwner);
         }
-        for sql in [TOKENS, POWER] {
-            tx.execute(sql, args![host.get(), host.get()]).await?;
+        tx.execute(TOKENS, args![host.get()]).await?;
+        for row in tx.rows(ADMINISTRATORS, args![host.get()]).await? {
+            let account = row.account(0)?;
+            tx.revoke(account, RevocationEvent::RoleRevoked).await?;
         }
-        tx.execute(LOGINS, args![host.get()]).await?;
+        for event in [RevocationEvent::RoleRevoked, RevocationEvent::HostDisabled] {
+            tx.revoke_within(Holders::Host(host), event, Extent::All).await?;
+        }
         let at = self.clock.now_micros();
         tx.execute("UPDATE hosts SET disabled_at = ? WHERE id = ?", args![at, host.get()])
             .await?;

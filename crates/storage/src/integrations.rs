@@ -1,9 +1,11 @@
 //! Webhooks, feeds, hooks and rules: their settings, and how they are doing.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, args};
-use crate::{HostId, StorageError};
+use crate::{Clock, HostId, Parent, StorageError};
 
 /// Kind of an integration. Each kind has names of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,6 +35,8 @@ pub struct NewIntegration<'a> {
     pub settings: &'a str,
     /// The encrypted key for its signatures.
     pub secret: Option<&'a [u8]>,
+    /// The authority that takes it over and enables it; `None` keeps its present one.
+    pub parent: Option<&'a Parent>,
 }
 
 /// A stored integration.
@@ -64,19 +68,22 @@ pub struct Integration {
     pub last_failure: Option<(Timestamp, String)>,
     /// Time at which a webhook has found that events expired before it could send them.
     pub lost_at: Option<Timestamp>,
+    /// Whether it is [disabled](crate::GrantOutcome::Disable) because its creator's access has ended.
+    pub is_disabled: bool,
 }
 
 /// The integrations of all hosts.
 #[derive(Clone)]
 pub struct Integrations {
     db: Db,
+    clock: Arc<dyn Clock>,
 }
 
 macro_rules! select {
     ($rest:literal) => {
         concat!(
             "SELECT i.kind, i.name, h.domain, i.is_of_owner, i.settings, i.secret, i.version, i.start_position, \
-             i.done_position, i.hits, i.failures, i.failed_at, i.failure, i.lost_at \
+             i.done_position, i.hits, i.failures, i.failed_at, i.failure, i.lost_at, i.is_disabled \
              FROM integrations i LEFT JOIN hosts h ON h.id = i.host_id ",
             $rest
         )
@@ -99,8 +106,8 @@ impl IntegrationKind {
 }
 
 impl Integrations {
-    pub(crate) fn new(db: Db) -> Self {
-        Self { db }
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+        Self { db, clock }
     }
 
     /// Reads all, sorted by name. Kinds of later versions are left out.
@@ -131,17 +138,34 @@ impl Integrations {
         const CHANGE: &str = "UPDATE integrations SET host_id = ?, is_of_owner = ?, settings = ?, secret = ?, \
                               version = (SELECT value FROM counters WHERE name = 'properties') \
                               WHERE kind = ? AND name = ? AND version = ?";
+        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const ADOPT: &str =
+            "UPDATE integrations SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE kind = ? AND name = ?";
         let (host, kind) = (new.host.map(HostId::get), new.kind.word());
         let mut values = args![host, new.is_of_owner, new.settings, new.secret, kind, new.name].to_vec();
         values.extend(replaced.map(crate::db::Value::from));
-        match self
-            .db
-            .change_host(replaced.map_or(ADD, |_| CHANGE).into(), &values)
-            .await
-        {
-            Err(StorageError::Conflict(_)) => Ok(false),
-            changed => Ok(changed? > 0),
+
+        let mut tx = self.db.begin().await?;
+        // Lock order, as in a revocation: the account, then the counter.
+        if let Some(parent) = new.parent {
+            tx.hold_parent(parent, self.clock.now()).await?;
         }
+        tx.execute(COUNT, args![]).await?;
+        let sql = if replaced.is_some() { CHANGE } else { ADD };
+        match tx.execute(sql, &values).await {
+            Ok(0) | Err(StorageError::Conflict(_)) => return Ok(false),
+            changed => changed?,
+        };
+        if let Some(parent) = new.parent {
+            tx.execute(
+                ADOPT,
+                args![parent.account_column(), parent.token.as_deref(), kind, new.name],
+            )
+            .await?;
+        }
+        tx.commit().await?;
+        self.db.notify().await;
+        Ok(true)
     }
 
     /// Removes one, unless it was changed since it was read. All nodes are notified.
@@ -230,6 +254,7 @@ impl Integration {
             failures: row.int(10)?.unsigned_abs(),
             last_failure: row.maybe_time(11)?.zip(row.maybe_text(12)?),
             lost_at: row.maybe_time(13)?,
+            is_disabled: row.flag(14)?,
         }))
     }
 }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
-use crate::{AccountId, GroupNumber, HostId, NewAccount, PersonNames, ServerClock, StorageError};
+use crate::{AccountId, GroupNumber, HostId, NewAccount, Parent, PersonNames, ServerClock, StorageError};
 
 /// Purpose of an invitation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub struct NewInvitation {
     pub host: HostId,
     /// Person or program that made the invitation. The list shows it.
     pub made_by: String,
+    /// The authority that it ends with.
+    pub parent: Parent,
     /// The purpose.
     pub purpose: InvitationPurpose,
     /// Localpart of the new account; `None` if the invited person chooses it.
@@ -135,8 +137,8 @@ impl Invitations {
         const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
         const ACCOUNT: &str = "SELECT id FROM accounts WHERE host_id = ? AND localpart = ?";
         const ADD: &str = "INSERT INTO invitations (token_hash, host_id, made_by, purpose, localpart, account_id, \
-                           uses, created_at, expires_at, card, full_name, email) \
-                           VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+                           uses, created_at, expires_at, card, full_name, email, parent_account, parent_token) \
+                           VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         const ADD_GROUP: &str = "INSERT INTO invitation_groups (invitation_id, group_id) VALUES (?, ?)";
         let localpart = new.localpart.as_deref();
         key(
@@ -148,6 +150,7 @@ impl Invitations {
         let mut tx = self.db.begin().await?;
         // Only one transaction at a time reserves names on this host.
         tx.row(LOCK_HOST, args![new.host.get()]).await?;
+        tx.hold_parent(&new.parent, now).await?;
         if is_full(&mut tx, new, now).await? {
             return Ok(InvitationAdded::TooMany);
         }
@@ -171,6 +174,8 @@ impl Invitations {
             new.card.as_ref().map(|card| card.xml.as_slice()),
             new.card.as_ref().map(|card| card.full_name.as_str()),
             new.card.as_ref().map(|card| card.email.as_str()),
+            new.parent.account_column(),
+            new.parent.token.as_deref(),
         ];
         tx.execute(ADD, values).await?;
         let row = tx
@@ -292,12 +297,6 @@ pub(crate) async fn reserved_names(
 }
 
 impl Transaction {
-    /// Removes all links with which somebody could set a new password for an account.
-    pub(crate) async fn end_password_links(&mut self, account: AccountId) -> Result<u64, StorageError> {
-        const END: &str = "DELETE FROM invitations WHERE account_id = ? AND purpose = 'password'";
-        self.execute(END, args![account]).await
-    }
-
     /// Removes a link with which somebody sets a new password for an account. Returns `false` if there is none.
     pub(crate) async fn use_password_link(
         &mut self,

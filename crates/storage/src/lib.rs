@@ -22,6 +22,7 @@
 //! | removal of deleted accounts from the rosters of others | `contact_removal` |
 //! | removal of what blocked senders have left | `waiting` |
 //! | queries of a login, also during an outage of the database | `logins`, `login_cache`, `session_data` |
+//! | revocation policy: which access ends with which event | `grants/` |
 //! | journal of changes to data that servers cache | `journal` |
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
@@ -57,6 +58,7 @@ mod event_log;
 mod failed_logins;
 mod files;
 mod foreign;
+mod grants;
 mod greetings;
 mod groups;
 mod health;
@@ -119,7 +121,7 @@ mod young_uses;
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 
-pub use access::AccountAccess;
+pub use access::{AccountAccess, LoginVersions};
 pub use account_list::{AccountCount, AccountFilter, AccountOrder, Cursor, LoginFilter};
 pub use account_origins::{AccountOrigin, OriginKind};
 pub use accounts::{Account, AccountId, Accounts, Lock};
@@ -155,6 +157,7 @@ pub use files::{
     FileBegun, FileFilter, FilePlace, FileQuota, FileRoom, FileUsage, Files, NewFile, PIECE_BYTES, StoredFile,
 };
 pub use foreign::{ForeignDatabase, ForeignRow, TableReader};
+pub use grants::{ChildGrant, GrantKind, GrantOutcome, Parent, RevocationEvent};
 pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
 pub use health::{COUNTED_ROWS_MAX, Diagnostics, Health, Known, PoolUsage, Shared, TableUsage};
 pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
@@ -193,8 +196,8 @@ pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
     DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange, PastRoom,
     RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
-    RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
-    VisitorsChange, WebhookRoom,
+    RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom,
+    StoredRoomWebhook, VisitFilter, VisitorsChange, WebhookRoom,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};

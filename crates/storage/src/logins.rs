@@ -98,19 +98,19 @@ impl Accounts {
         self.find_login(host, localpart, Some(client)).await
     }
 
-    /// Returns `true` if an earlier login is still valid: the account exists, is not locked, and has the same password.
+    /// Returns the account if an earlier login is still valid: it exists, is not locked, and has the same password.
     /// `credentials_version` is that of [`Login`].
     #[crate::boxed]
-    pub async fn is_login_valid(
+    pub async fn valid_login(
         &self,
         host: HostId,
         localpart: &str,
         account: AccountId,
         credentials_version: i64,
-    ) -> Result<bool, StorageError> {
+    ) -> Result<Option<Arc<Login>>, StorageError> {
         let login = self.for_login(host, localpart, true).await?;
         let now = self.clock.now();
-        Ok(login.is_some_and(|login| {
+        Ok(login.filter(|login| {
             login.account == account && login.credentials_version == credentials_version && !login.is_locked(now)
         }))
     }

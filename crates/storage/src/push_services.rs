@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use text::StaticText;
 
-use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Transaction, args, key};
-use crate::{AccountId, Changed, ServerClock, StorageError};
+use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
+use crate::{AccountId, Changed, LoginVersions, ServerClock, StorageError};
 
 /// ID of a client's registration at a push service. Each registration gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -104,8 +104,29 @@ impl PushServices {
         device: &PushDevice<'_>,
         options: Option<&[u8]>,
     ) -> Result<(), StorageError> {
+        self.enable_for_login(account, None, service, node, device, options)
+            .await
+    }
+
+    /// Like [`Self::enable`], for a session whose node may not have noticed a revocation yet.
+    ///
+    /// # Errors
+    /// Also [`StorageError::Conflict`] if the `login` has been revoked.
+    #[crate::boxed]
+    pub async fn enable_for_login(
+        &self,
+        account: AccountId,
+        login: Option<LoginVersions>,
+        service: &str,
+        node: &str,
+        device: &PushDevice<'_>,
+        options: Option<&[u8]>,
+    ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO push_services (account_id, service, node, resource, client, options) \
-                           VALUES (?, ?, ?, ?, ?, ?)";
+             SELECT a.id, ?, ?, ?, ?, ? FROM accounts a WHERE a.id = ? \
+             AND a.credentials_version <= ? AND (a.locked = 0 OR a.locked_until <= ?) \
+             AND NOT EXISTS (SELECT 1 FROM device_revocations r WHERE r.account_id = a.id AND r.version > ? \
+             AND (r.resource = ? OR (r.client = ? AND r.client <> '')))";
         const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let service = key(
             StaticText("the push service's address, in bytes,"),
@@ -123,8 +144,25 @@ impl PushServices {
         tx.lock_account(account).await?;
         tx.execute(DISABLE_NODE, args![account, service, node]).await?;
         let PushDevice { resource, client } = *device;
-        tx.execute(ADD, args![account, service, node, resource, client, options])
-            .await?;
+        let credentials = login.map_or(i64::MAX, |login| login.credentials);
+        let revocations = login.map_or(i64::MAX, |login| login.revocations);
+        let now = self.clock.now();
+        let values = args![
+            service,
+            node,
+            resource,
+            client,
+            options,
+            account,
+            credentials,
+            now,
+            revocations,
+            resource,
+            client
+        ];
+        if tx.execute(ADD, values).await? == 0 {
+            return Err(StorageError::gone("the login has been revoked"));
+        }
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
             let delete = "DELETE FROM push_services WHERE account_id = ? AND id <= ?";
@@ -151,18 +189,6 @@ impl PushServices {
             }
         };
         disabled.map(|_| ())
-    }
-
-    /// Deletes all registrations of an account. Returns whether it had any.
-    #[crate::boxed]
-    pub async fn disable_all(&self, account: AccountId) -> Result<bool, StorageError> {
-        // Most accounts have none. A read then costs less than a write.
-        Ok(!self.list(account).await?.is_empty()
-            && self
-                .db
-                .execute_journaled(Changed::Profile(account), DISABLE_ALL, args![account])
-                .await?
-                > 0)
     }
 
     /// Reads the account's registrations, the oldest first.
@@ -228,26 +254,6 @@ impl PushServices {
     }
 }
 
-impl Transaction {
-    /// Deletes the registrations of an account, except those of one device.
-    pub(crate) async fn end_push(
-        &mut self,
-        account: AccountId,
-        spared: Option<PushDevice<'_>>,
-    ) -> Result<(), StorageError> {
-        const DISABLE_OTHERS: &str =
-            "DELETE FROM push_services WHERE account_id = ? AND (resource <> ? OR client <> ?)";
-        match spared {
-            Some(PushDevice { resource, client }) => {
-                self.execute(DISABLE_OTHERS, args![account, resource, client]).await?
-            }
-            None => self.execute(DISABLE_ALL, args![account]).await?,
-        };
-        Ok(())
-    }
-}
-
-const DISABLE_ALL: &str = "DELETE FROM push_services WHERE account_id = ?";
 const DISABLE_NODE: &str = "DELETE FROM push_services WHERE account_id = ? AND service = ? AND node = ?";
 
 impl PushService {

@@ -22,7 +22,10 @@ pub enum SessionStart {
     /// The account was deleted or locked, or has another password.
     Refused,
     /// The login is valid, as far as that is known without the database.
-    WithoutDatabase,
+    WithoutDatabase {
+        /// See [`SessionData::revocations_version`].
+        revocations_version: i64,
+    },
     /// The login is valid.
     Valid(SessionData),
 }
@@ -30,6 +33,8 @@ pub enum SessionStart {
 /// State of an account when one of its clients binds a resource. Most of it tells that further queries are not needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionData {
+    /// The current [`Login::revocations_version`](crate::Login::revocations_version).
+    pub revocations_version: i64,
     /// Version of the roster.
     pub roster_version: i64,
     /// Whether the log may have messages for the account that no client has acknowledged.
@@ -90,7 +95,8 @@ macro_rules! select {
               AND p.namespace = 'storage:bookmarks' AND p.name = 'storage') END, \
             v.id, CASE WHEN v.id IS NULL OR n.id IS NULL THEN (SELECT c.xml FROM vcards c WHERE c.account_id = a.id) END, \
             n.config, (SELECT i.payload FROM pubsub_items i WHERE i.node_id = n.id \
-              AND (i.expires_at IS NULL OR i.expires_at > ?) ORDER BY i.ordinal DESC LIMIT 1)",
+              AND (i.expires_at IS NULL OR i.expires_at > ?) ORDER BY i.ordinal DESC LIMIT 1), \
+            (SELECT MAX(d.version) FROM device_revocations d WHERE d.account_id = a.id)",
             $(", ", $more,)?
             " FROM accounts a LEFT JOIN pubsub_nodes b ON b.owner = ? AND b.name = 'urn:xmpp:bookmarks:1' \
             LEFT JOIN pubsub_nodes v ON v.owner = ? AND v.name = 'urn:xmpp:vcard4' \
@@ -100,7 +106,7 @@ macro_rules! select {
 }
 
 impl Accounts {
-    /// Checks that an earlier login is still valid, like [`Accounts::is_login_valid`], and reads what its session needs.
+    /// Checks that an earlier login is still valid, like [`Accounts::valid_login`], and reads what its session needs.
     /// `jid` is the account's bare JID. `with_archive` also reads [`SessionData::archive`].
     #[crate::boxed]
     pub async fn start_session(
@@ -127,14 +133,11 @@ impl Accounts {
             Ok(None) => return Ok(SessionStart::Refused),
             Err(error) if error.is_transient() && self.db.is_away() => {
                 let localpart = jid.split('@').next().unwrap_or_default();
+                let login = self.valid_login(host, localpart, account, credentials_version).await?;
                 return Ok(
-                    match self
-                        .is_login_valid(host, localpart, account, credentials_version)
-                        .await?
-                    {
-                        true => SessionStart::WithoutDatabase,
-                        false => SessionStart::Refused,
-                    },
+                    login.map_or(SessionStart::Refused, |login| SessionStart::WithoutDatabase {
+                        revocations_version: login.revocations_version,
+                    }),
                 );
             }
             Err(error) => return Err(error),
@@ -148,11 +151,12 @@ impl Accounts {
         }
         let mut archive = None;
         if with_archive {
-            let ends = self.log.read_ends(&row, 14)?;
+            let ends = self.log.read_ends(&row, 15)?;
             archive = Some(self.log.confirm_last_delivered(account.into(), ends).await?);
         }
         let has = |column| row.maybe_int(column).map(|value| value.is_some());
         Ok(SessionStart::Valid(SessionData {
+            revocations_version: row.maybe_int(14)?.unwrap_or(0),
             roster_version: row.maybe_int(3)?.unwrap_or(first_version(account)),
             may_have_messages: has(4)? || !is_flushed,
             greeting: row.int(5)?,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::db::{Row, Sql, args};
-use crate::{AccountId, Accounts, HostId, StorageError};
+use crate::grants::{Extent, Holders};
+use crate::{AccountId, Accounts, HostId, RevocationEvent, StorageError};
 
 /// Time for which a used code is remembered. RFC 6749 §4.1.2 recommends that a code lives ten minutes at most.
 const CODE_MEMORY: Duration = Duration::from_hours(1);
@@ -78,25 +79,19 @@ impl Accounts {
         Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&sign_on.refresh_token))
     }
 
-    /// Ends the access that has come from a provider: logins in browsers, and its device passwords with their push
-    /// registrations. So do chat logins that the console has handed over. Devices with another password keep theirs.
+    /// Forgets a person's sign-on at a provider. This is a [`RevocationEvent::SignOnEnded`].
     #[crate::boxed]
     pub async fn end_sign_on(&self, account: AccountId, source: &str) -> Result<(), StorageError> {
-        const END_PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client IN \
-                                (SELECT client FROM devices WHERE account_id = ? AND password_source IN (?, ''))";
-        const END: [&str; 3] = [
-            "DELETE FROM devices WHERE account_id = ? AND password_source IN (?, '')",
-            "DELETE FROM user_sessions WHERE account_id = ? AND source_name IN (?, '')",
-            "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?",
-        ];
+        const FORGET: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
         let change = async {
             let mut tx = self.db.begin().await?;
-            tx.outdate_logins(account).await?;
-            tx.end_console_logins(account).await?;
-            tx.execute(END_PUSH, args![account, account, source]).await?;
-            for statement in END {
-                tx.execute(statement, args![account, source]).await?;
-            }
+            tx.revoke_within(
+                Holders::Account(account),
+                RevocationEvent::SignOnEnded,
+                Extent::Provider(source),
+            )
+            .await?;
+            tx.execute(FORGET, args![account, source]).await?;
             tx.commit().await
         };
         self.logins.changing(Some(account), change).await

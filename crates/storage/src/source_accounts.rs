@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{COLUMNS, mark_groups_changed, select};
 use crate::db::{Row, Sql, Transaction, args};
+use crate::grants::{Extent, Holders};
 use crate::roster_row::columns;
 use crate::{
-    Account, AccountId, Accounts, Changed, HostId, Lock, NewAccountData, RosterItem, StorageError, Subscription,
+    Account, AccountId, Accounts, HostId, Lock, NewAccountData, RevocationEvent, RosterItem, StorageError, Subscription,
 };
 
 /// The tie between an account and the sources of its host.
@@ -73,15 +74,15 @@ impl Accounts {
 
     /// Replaces the link of an account. Returns `false` and changes nothing if it is no longer equal to `from`.
     ///
-    /// If the account gets another source, or the person has left, all access ends: earlier logins, tokens, device
-    /// passwords and push registrations. With `has_new_password`, tokens and logins in browsers end.
+    /// A departure is a [`RevocationEvent::DroppedByBackend`], and another source a [`RevocationEvent::BackendChanged`].
+    /// `noticed` is an event that only the caller can detect, such as a new password.
     #[crate::boxed]
     pub async fn relink(
         &self,
         account: AccountId,
         from: &SourceLink,
         to: &SourceLink,
-        has_new_password: bool,
+        noticed: Option<RevocationEvent>,
     ) -> Result<bool, StorageError> {
         const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
         const SET: &str = "UPDATE accounts SET in_directory = ?, source_name = ?, source_data = ?, left_source_at = ?, \
@@ -102,10 +103,13 @@ impl Accounts {
             let (data, name) = (to.data.as_str(), to.display_name.as_str());
             tx.execute(SET, args![to.source.is_some(), source, data, to.left_at, name, account])
                 .await?;
-            if from.source != to.source || (from.left_at.is_none() && to.left_at.is_some()) {
-                tx.end_all_access(account).await?;
-            } else if has_new_password {
-                tx.end_logins(account).await?;
+            if from.left_at.is_none() && to.left_at.is_some() {
+                tx.revoke(account, RevocationEvent::DroppedByBackend).await?;
+            } else if from.source != to.source {
+                tx.revoke(account, RevocationEvent::BackendChanged).await?;
+            }
+            if let Some(event) = noticed {
+                tx.revoke(account, event).await?;
             }
             if from.left_at.is_some() != to.left_at.is_some() {
                 let event = match to.left_at {
@@ -123,51 +127,26 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
-    /// Ends the logins, tokens and push registrations of all accounts that a source has. Returns their localparts.
+    /// Applies [`RevocationEvent::BackendRemoved`] to all accounts of a source. Returns their IDs and localparts.
     #[crate::boxed]
-    pub async fn end_access_by_source(&self, host: HostId, source: &str) -> Result<Vec<String>, StorageError> {
-        macro_rules! own {
-            ($start:literal, $end:literal) => {
-                concat!(
-                    $start,
-                    " WHERE host_id = ? AND in_directory = 1 AND source_name = ?",
-                    $end
-                )
-            };
-        }
-        const OUTDATE: &str = own!(
-            "UPDATE accounts SET credentials_version = \
-             CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1",
-            ""
-        );
-        const END: [&str; 4] = [
-            own!("DELETE FROM tokens WHERE account_id IN (SELECT id FROM accounts", ")"),
-            own!(
-                "DELETE FROM push_services WHERE account_id IN (SELECT id FROM accounts",
-                ")"
-            ),
-            own!(
-                "DELETE FROM user_sessions WHERE account_id IN (SELECT id FROM accounts",
-                ")"
-            ),
-            own!(
-                "DELETE FROM console_sessions WHERE account_id IN (SELECT id FROM accounts",
-                ")"
-            ),
-        ];
+    pub async fn end_access_by_source(
+        &self,
+        host: HostId,
+        source: &str,
+    ) -> Result<Vec<(AccountId, String)>, StorageError> {
+        const OWN: &str =
+            "SELECT id, localpart FROM accounts WHERE host_id = ? AND in_directory = 1 AND source_name = ?";
         let change = async {
             let mut tx = self.db.begin().await?;
-            let floor = tx.version_floor();
-            tx.execute(OUTDATE, args![floor, floor, host.get(), source]).await?;
-            for statement in END {
-                tx.execute(statement, args![host.get(), source]).await?;
-            }
-            let rows = tx
-                .rows(own!("SELECT localpart FROM accounts", ""), args![host.get(), source])
-                .await?;
-            tx.journal(Changed::Everything).await?;
+            tx.revoke_within(
+                Holders::Backend(host, source),
+                RevocationEvent::BackendRemoved,
+                Extent::All,
+            )
+            .await?;
+            let rows = tx.rows(OWN, args![host.get(), source]).await?;
             tx.commit().await?;
-            rows.iter().map(|row| row.text(0)).collect()
+            rows.iter().map(|row| Ok((row.account(0)?, row.text(1)?))).collect()
         };
         self.logins.changing(None, change).await
     }
@@ -202,8 +181,7 @@ impl Accounts {
             tx.add_data(&[(account, &NewAccountData { contacts, ..*data })]).await?;
             tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
                 .await?;
-            tx.journal(Changed::Access(account)).await?;
-            tx.journal(Changed::Profile(account)).await?;
+            tx.revoke(account, RevocationEvent::Locked).await?;
             tx.commit().await.map(|()| true)
         };
         self.logins.changing(Some(account), change).await
@@ -211,25 +189,6 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Ends all that has come from earlier logins to an account.
-    pub(crate) async fn end_all_access(&mut self, account: AccountId) -> Result<(), StorageError> {
-        self.outdate_logins(account).await?;
-        self.end_push(account, None).await?;
-        self.end_logins(account).await?;
-        self.end_device_passwords(account).await
-    }
-
-    /// Lets logins that are under way fail: they can no longer bind a resource, or get a token or a device password.
-    pub(crate) async fn outdate_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const NEXT: &str = "UPDATE accounts SET credentials_version = \
-             CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1 WHERE id = ?";
-        let floor = self.version_floor();
-        self.journal(Changed::Access(account)).await?;
-        // Push registrations end together with the logins.
-        self.journal(Changed::Profile(account)).await?;
-        self.execute(NEXT, args![floor, floor, account]).await.map(|_| ())
-    }
-
     /// Deletes a roster that has only requests of others. Returns them together with `contacts`.
     async fn take_requests(
         &mut self,

@@ -140,7 +140,7 @@ impl Storage {
             stored_certificates: StoredCertificates::new(db.clone(), clock.clone()),
             audit: AuditLog::new(db.clone(), clock.clone(), ids, log.events.clone()),
             idempotency_keys: crate::IdempotencyKeys::new(db.clone(), clock.clone()),
-            integrations: crate::Integrations::new(db.clone()),
+            integrations: crate::Integrations::new(db.clone(), clock.clone()),
             tokens: Tokens::new(db.clone(), clock.clone(), logins.clone()),
             devices: Devices::new(db.clone(), clock.clone(), logins.clone()),
             roster: Roster::new(db.clone()),

@@ -30,6 +30,8 @@ pub struct NewToken {
     pub expires_at: Timestamp,
     /// Version of the account's credentials at the login that requested the token.
     pub credentials_version: i64,
+    /// [`Login::revocations_version`](crate::Login::revocations_version) at that login.
+    pub revocations_version: i64,
 }
 
 /// A stored token.
@@ -85,7 +87,7 @@ impl Tokens {
 
     /// Stores a new token for a client. Deletes the client's other tokens, except `used`, with which it has just logged
     /// in. If the new token never reaches the client, it can still use the old one. Returns `false` and stores nothing
-    /// if the password was changed since the login.
+    /// if the password was changed or the client was logged out since the login.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the client's id is too long. [`StorageError::Conflict`] if the account has been
@@ -99,7 +101,8 @@ impl Tokens {
         used: Option<TokenId>,
     ) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO tokens (account_id, client, mechanism, secret, expires_at, counter, created_at) \
-                           VALUES (?, ?, ?, ?, ?, 0, ?)";
+                           SELECT a.id, ?, ?, ?, ?, 0, ? FROM accounts a WHERE a.id = ? AND NOT EXISTS (SELECT 1 FROM \
+                           device_revocations r WHERE r.account_id = a.id AND r.client = ? AND r.version > ?)";
         let client = key(StaticText("the client's id, in bytes,"), client, MAX_PART_BYTES)?;
         let secret = token.secret.as_slice();
         let now = self.clock.now();
@@ -111,11 +114,19 @@ impl Tokens {
         }
         tx.execute(DELETE_OTHERS, args![account, client, used.map_or(0, |used| used.0)])
             .await?;
-        tx.execute(
-            ADD,
-            args![account, client, token.mechanism.as_str(), secret, token.expires_at, now],
-        )
-        .await?;
+        let values = args![
+            client,
+            token.mechanism.as_str(),
+            secret,
+            token.expires_at,
+            now,
+            account,
+            client,
+            token.revocations_version
+        ];
+        if tx.execute(ADD, values).await? == 0 {
+            return Ok(false);
+        }
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
             tx.execute(

@@ -15,6 +15,7 @@ pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut Ne
         token_hash: token.hash(),
         host: host.expect("the host exists"),
         made_by: "a test".to_owned(),
+        parent: storage::Parent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: None,
         account: None,

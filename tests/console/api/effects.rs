@@ -107,6 +107,18 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
 }
 
 #[test]
+fn expiring_token_cannot_transfer_an_administrators_grants() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let expiring = expiring_token(&fixture);
+    expiring.delete("/administrators/reader@localhost?end=true").is(204);
+
+    let transfer = "/administrators/chief@localhost?transfer_to=owner@localhost";
+    expiring.delete(transfer).is(403);
+    permanent_token(&fixture).delete(transfer).is(204);
+    Ok(())
+}
+
+#[test]
 fn token_cannot_run_its_own_sql_in_a_backend_test() -> Result<()> {
     let fixture = Fixture::start()?;
     let token = permanent_token(&fixture);

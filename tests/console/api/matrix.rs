@@ -169,6 +169,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/cluster/nodes/{node}/drain", OWNER),
     ("POST", "/cluster/nodes/{node}/restart", OWNER),
     ("GET", "/administrators", SERVER),
+    ("GET", "/administrators/{jid}/grants", SERVER),
     ("PUT", "/administrators/{jid}", OWNER),
     ("DELETE", "/administrators/{jid}", OWNER),
     ("GET", "/audit", SERVER),

@@ -36,6 +36,7 @@ impl World {
             token_hash: [1; 32],
             host: self.host,
             made_by: made_by.to_owned(),
+            parent: storage::Parent::SERVER,
             purpose: InvitationPurpose::Account,
             localpart: None,
             account: Some(contact),

@@ -48,7 +48,7 @@ impl Negotiation {
         let account = self.find_account(authenticated);
         let requested = resource.filter(|resource| !resource.is_empty());
         let mut resource = requested.map_or_else(random_id, str::to_owned);
-        // By this end, every node finds the sessions of a device password that is revoked.
+        // The suffix keeps a device password from taking over another device's resource.
         if let Some(device) = authenticated
             .device
             .as_ref()

@@ -210,9 +210,10 @@ impl Negotiation {
         let Some(account) = self.account.clone() else {
             return self.connection().next_frame().await;
         };
+        let version = self.authenticated.as_ref().map_or(0, |login| login.credentials_version);
         tokio::select! {
             frame = self.connection().next_frame() => frame,
-            () = account.unbound_closed() => Err(outdated_login().into()),
+            () = account.unbound_closed(version) => Err(outdated_login().into()),
         }
     }
 

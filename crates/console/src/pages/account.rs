@@ -104,9 +104,12 @@ async fn set_password(request: PageRequest) -> Answer {
         })
         .await;
     match changed {
-        Ok(_) => {
-            let notice = Label("The password was changed. The account’s sessions are being closed.");
-            new_password::done(&request, jid(&request), &password, notice).await
+        Ok(changed) => {
+            let mut notice = t("The password was changed. The account’s sessions are being closed.").to_owned();
+            if let Some(reminder) = changed.reminder() {
+                notice = format!("{notice} {}", translate_message(&reminder));
+            }
+            new_password::done(&request, jid(&request), &password, &notice).await
         }
         Err(error @ OpsError::Password(_)) => {
             show(&request, Some(FormError::Password(translate_message(&error)))).await

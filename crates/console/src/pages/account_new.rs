@@ -68,7 +68,7 @@ async fn add(request: PageRequest) -> Answer {
         is_administrator: false,
     };
     match request.call(account).await {
-        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.")).await,
+        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.").translate()).await,
         Err(error) => {
             // If the name is wrong, the password was not checked yet.
             let errors = [Some(error), check(password).await?.password].into_iter().flatten();

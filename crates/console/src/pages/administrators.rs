@@ -7,7 +7,9 @@ use axum::{
 };
 use ops::{
     Operation as _, OpsError,
-    access::{Administrator, GrantRole, ListAdministrators, RemoveSecondFactor, RevokeRole, RoleName},
+    access::{
+        Administrator, GrantInfo, GrantRole, ListAdministrators, ListGrants, RemoveSecondFactor, RevokeRole, RoleName,
+    },
     hosts::ListDomains,
 };
 
@@ -47,6 +49,18 @@ struct Page {
     error: Option<String>,
 }
 
+/// Asks what happens to the things that an administrator has set up.
+#[derive(Template)]
+#[template(path = "administrator_removal.html")]
+struct RemovalPage {
+    frame: Frame,
+    address: String,
+    grants: Vec<GrantInfo>,
+    /// The other owners. Empty if there is nothing to transfer.
+    successors: Vec<Administrator>,
+    is_from_account: bool,
+}
+
 async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
@@ -73,15 +87,43 @@ async fn grant(request: PageRequest) -> Answer {
 }
 
 async fn revoke(request: PageRequest) -> Answer {
-    let revoked = request
-        .call(RevokeRole {
-            jid: request.form.get("address"),
-        })
-        .await;
-    match revoked {
+    let removal = RevokeRole {
+        jid: request.form.get("address"),
+        transfer_to: request.form.sent("transfer-to").map(str::to_owned),
+        end: request.form.is_set("end"),
+    };
+    // If the list cannot be read, the operation reports why.
+    if removal.transfer_to.is_none()
+        && !removal.end
+        && let Ok(list) = request
+            .call(ListGrants {
+                jid: removal.jid.clone(),
+            })
+            .await
+        && !list.grants.is_empty()
+    {
+        return ask_about_grants(&request, removal.jid, list.grants).await;
+    }
+
+    match request.call(removal).await {
         Ok(()) => Ok(done(&request, Label("The role was revoked."))),
         Err(error) => show(&request, Some(error)).await,
     }
+}
+
+async fn ask_about_grants(request: &PageRequest, address: String, grants: Vec<GrantInfo>) -> Answer {
+    let mut successors = Vec::new();
+    if grants.iter().any(|grant| grant.is_transferable) {
+        successors = request.call(ListAdministrators {}).await?.administrators;
+        successors.retain(|other| other.role == RoleName::Owner && other.jid != address);
+    }
+    Ok(rendered(&RemovalPage {
+        frame: request.frame(t("Administrators")).await,
+        address,
+        grants,
+        successors,
+        is_from_account: request.form.is_set("from-account"),
+    }))
 }
 
 /// Removes an administrator's second factor, for example after the loss of a phone.

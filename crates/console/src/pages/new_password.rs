@@ -8,7 +8,7 @@ use crate::{
     error_page::rendered,
     fields::Fields,
     frame::Frame,
-    language::{Label, filters},
+    language::filters,
     page_request::{Answer, PageRequest},
 };
 
@@ -36,12 +36,12 @@ pub(super) fn read(form: &Fields) -> Password {
 
 /// Answers after the password was set. The response itself shows a generated password: there is no redirect, because it
 /// is not stored.
-pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: Label) -> Answer {
+pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> Answer {
     if !is_generated(&request.form) {
-        return Ok(request.done(&path(jid), notice));
+        return Ok(request.done_saying(&path(jid), notice));
     }
     let mut frame = request.frame(jid).await;
-    frame.notice = Some(notice.translate().to_owned());
+    frame.notice = Some(notice.to_owned());
     Ok(rendered(&Page {
         frame,
         jid,

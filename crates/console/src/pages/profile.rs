@@ -55,8 +55,10 @@ async fn page(request: PageRequest) -> Answer {
 
 /// Ends all logins of the user, including this one.
 async fn log_out_everywhere(request: PageRequest) -> Answer {
-    let logins = &request.services().logins;
-    logins.log_out_everywhere(request.actor(), &request.user.token).await?;
+    request
+        .services()
+        .log_out_everywhere(request.actor(), &request.user.token)
+        .await?;
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);

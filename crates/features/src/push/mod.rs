@@ -158,8 +158,21 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
             });
             let options = options.as_ref().map(|form| form.to_element().to_xml());
             let options = options.as_ref().map(String::as_bytes);
+            // A program that acts for the account has no login.
+            let session = request.sender.as_ref().filter(|session| !session.jid.is_bare());
+            let login = session.map(|session| storage::LoginVersions {
+                credentials: session.credentials_version(),
+                revocations: session.client.revocations_version,
+            });
             services
-                .enable(account.id, service.as_str(), node, &device.unwrap_or_default(), options)
+                .enable_for_login(
+                    account.id,
+                    login,
+                    service.as_str(),
+                    node,
+                    &device.unwrap_or_default(),
+                    options,
+                )
                 .await
         }
         PushRequest::Disable { service, node } => services.disable(account.id, service.as_str(), node.as_deref()).await,

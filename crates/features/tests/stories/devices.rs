@@ -66,6 +66,7 @@ async fn a_client_with_a_token_is_logged_out() {
         secret: vec![1; 32],
         expires_at: jiff::Timestamp::MAX,
         credentials_version: 0,
+        revocations_version: 0,
     };
     let issued = storage.tokens().issue(account.id, "agent", &token, None).await;
     assert!(issued.expect("the database answers"));

@@ -5,6 +5,7 @@ use std::{fmt, net::IpAddr};
 use protocol::Jid;
 use storage::{AccountId, RoleChange, Storage};
 
+use super::grants::{require_nothing_to_transfer, successor};
 use crate::{
     Role, Services,
     lookup::{account_address, find_account},
@@ -177,19 +178,28 @@ impl Command for GrantRole {
     }
 }
 
-/// Remove the administrator role from an account. Its console logins and tokens end.
+/// Remove the administrator role from an account. Its console logins, API tokens and password links end.
+///
+/// If it has set up invitations, webhooks or hooks, the request is refused until you choose to transfer or end them.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeRole {
     /// Address, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
+    /// Owner who takes over its invitations, webhooks and hooks.
+    #[arg(long, value_name = "OWNER", conflicts_with = "end")]
+    pub transfer_to: Option<String>,
+    /// Revoke its invitations, and disable its webhooks and hooks.
+    #[serde(default)]
+    #[arg(long)]
+    pub end: bool,
 }
 
 impl Operation for RevokeRole {
     const NAME: &str = "admin.revoke";
     const ROUTE: Route = Route::delete("/administrators/{jid}");
     const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[];
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
@@ -200,9 +210,30 @@ impl Operation for RevokeRole {
         )
     }
 
+    async fn has_effect(&self, _: Call<'_>, _: Effect) -> Result<bool, OpsError> {
+        // A transfer detaches grants from the token that created them.
+        Ok(self.transfer_to.is_some())
+    }
+
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let account = account_id(&cx.storage, &self.jid).await?;
-        outcome(cx.storage.administrators().revoke(account).await?, &self.jid)
+        let administrators = cx.storage.administrators();
+        if administrators.is_last_owner(account).await? {
+            return Err(OpsError::LastOwner(self.jid));
+        }
+
+        let successor = match (&self.transfer_to, self.end) {
+            (_, true) => None,
+            (Some(address), false) => Some(successor(cx, address, account).await?),
+            (None, false) => {
+                require_nothing_to_transfer(cx, &self.jid).await?;
+                None
+            }
+        };
+        outcome(
+            administrators.revoke_with_successor(account, successor).await?,
+            &self.jid,
+        )
     }
 }
 

@@ -2,11 +2,12 @@
 //! after failed logins.
 
 mod administrators;
+mod grants;
 mod lockouts;
 mod second_factors;
 mod tokens;
 
-pub use self::{administrators::*, lockouts::*, second_factors::*, tokens::*};
+pub use self::{administrators::*, grants::*, lockouts::*, second_factors::*, tokens::*};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {
@@ -14,6 +15,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<RevokeRole>();
     table.add_with_command::<RemoveSecondFactor>();
     table.add_with_command::<ListAdministrators>();
+    table.add_with_command::<ListGrants>();
     table.add::<CreateToken>();
     table.add_with_command::<ListTokens>();
     table.add_with_command::<RevokeToken>();

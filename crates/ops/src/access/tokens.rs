@@ -178,8 +178,14 @@ impl Operation for CreateToken {
         }
         let owner = owner(cx.actor, &self)?;
         let account = account_id(&cx.storage, &owner).await?;
-        if cx.storage.administrators().role(account).await?.is_none() {
+        let Some(account_role) = cx.storage.administrators().role(account).await? else {
             return Err(OpsError::NoAdministrator(owner));
+        };
+        if !scopes.is_empty() && account_role != storage::Role::Owner {
+            return Err(OpsError::invalid(
+                "scopes",
+                text!("Only an owner can have a token with scopes."),
+            ));
         }
         let token = Token::new();
         let (prefix, hash) = match scopes.is_empty() {
@@ -189,6 +195,7 @@ impl Operation for CreateToken {
         let new = storage::NewApiToken {
             name: self.name,
             account,
+            parent: cx.parent().await?,
             role: stored_role(cx, &role).await?,
             expires_at,
             scopes,
@@ -208,7 +215,7 @@ impl Operation for CreateToken {
     }
 }
 
-/// Revoke a token, at once and on every server.
+/// Revoke a token on every server, together with the tokens, links and webhooks that were created with it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeToken {
     /// Name from the list.
@@ -289,11 +296,12 @@ impl Services {
     }
 
     /// Whether the token of an actor still has the same rights, for a request that lasts.
-    pub(crate) async fn is_still_valid(&self, actor: &Actor) -> Result<bool, OpsError> {
+    pub(crate) async fn is_still_valid(&self, actor: &Actor, created_at: Option<Timestamp>) -> Result<bool, OpsError> {
         let Actor::Token { name, role, .. } = actor else {
             return Ok(true);
         };
         let token = self.storage.api_tokens().by_name(name).await?;
+        let token = token.filter(|token| Some(token.created_at) == created_at);
         Ok(token.as_ref().and_then(actor_role).as_ref() == Some(role))
     }
 }
@@ -400,6 +408,8 @@ fn actor_role(token: &ApiToken) -> Option<Role> {
     match effective_role(token)? {
         role if token.scopes.is_empty() => Some(role),
         Role::ReadOnly => None,
+        // Scopes can reveal message bodies and send in other people's names, which no lesser role may.
+        _ if token.account_role != Some(storage::Role::Owner) => None,
         role => Some(Role::Program {
             within: Box::new(role),
             scopes: token.scopes.iter().filter_map(|scope| scope.parse().ok()).collect(),

@@ -9,11 +9,12 @@ use router::Removed;
 use super::{account_change, registrations::end_waiting};
 use crate::{
     abuse::describe_removal,
+    access::token_reminder,
     accounts::{Lock, Password},
     lookup::{FoundAccount, account_address},
     operation::prelude::*,
     parse_time,
-    sessions::{CloseReason, Closed},
+    sessions::Closed,
 };
 
 /// Change an account's password, and end its sessions.
@@ -26,12 +27,30 @@ pub struct SetPassword {
     pub password: Password,
 }
 
+/// Result of a password change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PasswordSet {
+    /// Number of sessions ended, on all servers.
+    pub closed_sessions: usize,
+    /// Names of the account's API tokens, which remain valid. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub api_tokens: Vec<String>,
+}
+
+impl PasswordSet {
+    /// A sentence that names the remaining API tokens, if there are any.
+    #[must_use]
+    pub fn reminder(&self) -> Option<Text> {
+        token_reminder(&self.api_tokens)
+    }
+}
+
 impl Operation for SetPassword {
     const NAME: &str = "account.password";
     const ROUTE: Route = Route::put("/accounts/{jid}/password").body("NewPassword");
     const NEEDS: Needs = Needs::Change;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
-    type Output = Closed;
+    type Output = PasswordSet;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(account_change(&self.jid))
@@ -41,19 +60,19 @@ impl Operation for SetPassword {
         cx.opening_has_effect(&self.jid, effect).await
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<PasswordSet, OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
         let (password, is_administrator) = (self.password.reveal(), cx.is_administrator(&account).await?);
         cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
-        // Tokens and push registrations end, too: they were based on the old password.
+        let api_tokens = cx.api_tokens_of(&jid).await?;
         let changed = cx.authenticator.change_password(account.id, password).await;
         changed.map_err(|error| match error {
             PasswordError::NoAccount => OpsError::NoAccount(jid.clone()),
             error => error.into(),
         })?;
-        cx.sessions.profile_changed(&jid);
-        Ok(Closed {
-            closed_sessions: cx.sessions.close(&jid, &CloseReason::PasswordChanged),
+        Ok(PasswordSet {
+            closed_sessions: cx.sessions.access_changed(&jid, account.id).await,
+            api_tokens,
         })
     }
 }
@@ -207,10 +226,7 @@ async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, 
     {
         return Err(OpsError::NoAccount(found.jid.clone()));
     }
-    if cx.storage.push_services().disable_all(found.account.id).await? {
-        cx.sessions.profile_changed(&found.jid);
-    }
-    Ok(cx.sessions.close(&found.jid, &CloseReason::Locked))
+    Ok(cx.sessions.access_changed(&found.jid, found.account.id).await)
 }
 
 /// Allow logins to a locked account again.
@@ -285,7 +301,7 @@ pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, O
     cx.storage.roster().end_contact(jid.as_str(), None).await?;
     let is_deleted = cx.storage.accounts().delete(id).await?;
     // Closes the remaining sessions, and those that logged in since the announcement.
-    let closed = cx.sessions.close(jid, &CloseReason::Deleted);
+    let closed = cx.sessions.access_changed(jid, id).await;
     cx.sessions.forget(jid);
     if !is_deleted {
         return Err(OpsError::NoAccount(found.jid));

@@ -1,6 +1,6 @@
 //! Devices of an account: the clients that have logged in (XEP-0494).
 
-use storage::DeviceId;
+use storage::{DeviceId, DevicePassword};
 
 use super::account_change;
 use crate::{lookup::FoundAccount, operation::prelude::*};
@@ -170,21 +170,35 @@ impl FoundAccount {
     /// The devices that can log in or have a session, the last used first.
     pub(crate) async fn devices(&self, services: &Services) -> Result<Vec<Device>, OpsError> {
         let stored = services.storage.devices().list(self.account.id).await?;
+        let has_unlisted_session = self.has_unlisted_session(services, &stored);
         let devices = stored.into_iter().filter_map(|device| {
             let full = self.jid.with_resource(&device.resource);
             let is_connected = full.is_ok_and(|full| services.sessions.is_bound(&full));
-            (device.has_access() || is_connected).then(|| Device::of(device, is_connected))
+            // A client can invalidate its token (XEP-0484 §3.6) and stay online under an earlier resource.
+            let may_be_online = has_unlisted_session && !device.client.starts_with(DevicePassword::CLIENT_PREFIX);
+            (device.has_access() || is_connected || may_be_online).then(|| Device::of(device, is_connected))
         });
         Ok(devices.collect())
+    }
+
+    /// Whether a session on any node has a resource that is not the latest one of a device.
+    fn has_unlisted_session(&self, services: &Services, devices: &[storage::Device]) -> bool {
+        let Some(router) = &services.router else { return false };
+        let local = router.directory().sessions(self.jid.as_str());
+        let remote = router.remote_sessions(&self.jid);
+        let mut sessions = local.iter().map(|it| &it.jid).chain(remote.iter().map(|it| &it.jid));
+        sessions.any(|jid| {
+            devices
+                .iter()
+                .all(|device| jid.resource() != Some(device.resource.as_str()))
+        })
     }
 
     /// Logs a device out.
     pub(crate) async fn revoke_device(&self, services: &Services, id: DeviceId) -> Result<RevokedDevice, OpsError> {
         let device = services.storage.devices().revoke(self.account.id, id).await?;
         let device = device.ok_or(OpsError::NoDevice)?;
-        // Its push registrations are gone, too.
-        services.sessions.profile_changed(&self.jid);
-        services.sessions.close_device(&self.jid, &device);
+        services.sessions.access_changed(&self.jid, self.account.id).await;
         Ok(RevokedDevice {
             knows_password: device.knows_password,
         })
@@ -207,10 +221,14 @@ impl Device {
         }
     }
 
-    /// Text by which a person recognizes the device: its name, or else its software or its resource.
+    /// Text by which a person recognizes the device: its name, or else its software, its resource or its ID.
     #[must_use]
     pub fn title(&self) -> &str {
         let known = self.name.as_deref().or(self.software.as_deref());
-        known.unwrap_or(&self.resource)
+        known.unwrap_or(if self.resource.is_empty() {
+            &self.id
+        } else {
+            &self.resource
+        })
     }
 }

@@ -8,12 +8,12 @@ use backup::Extracted;
 use files::StoreError;
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{
-    Account, AccountId, Creation, FileFilter, HostId, ListQuota, NewAccount, OriginKind, RestoreReport, RoomService,
-    RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
+    Account, AccountId, Creation, FileFilter, HostId, ListQuota, Lock, NewAccount, OriginKind, RestoreReport,
+    RoomService, RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
 };
 
 use super::{messages, room};
-use crate::{lookup::find_account, operation::prelude::*, rooms::domains_of, sessions::CloseReason};
+use crate::{lookup::find_account, operation::prelude::*, rooms::domains_of};
 
 /// The data was within the quotas when it was stored.
 const NO_QUOTA: ListQuota = ListQuota {
@@ -36,10 +36,15 @@ pub(super) fn effects(exists: bool) -> Vec<Text> {
     }
     vec![
         text!("The account is created with its old password, contacts, groups, rooms, profile, messages and files."),
+        locked_note(),
         text!(
             "Its devices have to log in again. A role as administrator, a second factor and API tokens do not come back."
         ),
     ]
+}
+
+fn locked_note() -> Text {
+    text!("The restored account is locked. Unlock it if its user should have access again.")
 }
 
 /// One restore.
@@ -80,10 +85,7 @@ pub(super) async fn restore(
     };
     let summary = Box::pin(restoring.all_data(was_deleted)).await;
     // Sessions and caches have the old roster and block list, also after a failure.
-    cx.sessions.close(
-        jid,
-        &CloseReason::Operator("The account was restored from a backup.".to_owned()),
-    );
+    cx.sessions.close(jid, "The account was restored from a backup.");
     cx.sessions.forget(jid);
     Ok(Some(RestoreReport {
         summary: summary?,
@@ -93,8 +95,14 @@ pub(super) async fn restore(
 
 async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: HostId) -> Result<AccountId, OpsError> {
     let credentials = backup.accounts().credentials(old.id).await?.unwrap_or_default();
+    // It may have been deleted because its user left.
+    let lock = old
+        .lock
+        .clone()
+        .filter(|lock| lock.until.is_none())
+        .unwrap_or_else(Lock::after_restore);
     let new = NewAccount {
-        lock: old.lock.as_ref(),
+        lock: Some(&lock),
         link: Some(&old.link),
         source: OriginKind::Import,
         ..NewAccount::open(host, &old.localpart, &credentials)
@@ -121,6 +129,7 @@ impl Restoring<'_> {
         if was_deleted {
             self.groups().await?;
             self.rooms().await?;
+            self.notes.push(locked_note());
         }
         self.profile().await?;
         let messages = messages::copy((backup, self.old.id.into()), (storage, self.id.into())).await?;

@@ -14,7 +14,7 @@ use super::{
     Writer,
     change::{Change, deleted_here},
 };
-use crate::{operation::prelude::*, sessions::CloseReason};
+use crate::operation::prelude::*;
 
 /// What the other server has allowed fits. The limits of this one apply to what users add.
 const NO_QUOTA: ListQuota = ListQuota {
@@ -281,21 +281,21 @@ impl Writer<'_> {
                     display_name: display_name.clone(),
                     ..account.link.clone()
                 };
-                storage.accounts().relink(id, &account.link, &link, false).await?;
+                storage.accounts().relink(id, &account.link, &link, None).await?;
             }
             Part::Password { .. } if is_update || !account.has_keys => {
                 storage
                     .accounts()
                     .change_credentials(id, &self.credentials(part).await?)
                     .await?;
-                self.cx.sessions.close(&jid, &CloseReason::PasswordChanged);
+                self.cx.sessions.access_changed(&jid, id).await;
             }
             Part::Lock { .. } if storage.administrators().is_last_owner(id).await? => {
                 return Err(OpsError::LastOwner(jid.to_string()));
             }
             Part::Lock { until } => {
                 storage.accounts().set_lock(id, Some(&lock(*until))).await?;
-                self.cx.sessions.close(&jid, &CloseReason::Locked);
+                self.cx.sessions.access_changed(&jid, id).await;
             }
             Part::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
             Part::Vcard { xml }

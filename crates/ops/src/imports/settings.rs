@@ -164,7 +164,15 @@ impl Writer<'_> {
         let jid = self.address(localpart)?.to_string();
         match self.is_rehearsal {
             true => Ok(()),
-            false => self.cx.call(RevokeRole { jid }).await,
+            false => {
+                self.cx
+                    .call(RevokeRole {
+                        jid,
+                        transfer_to: None,
+                        end: true,
+                    })
+                    .await
+            }
         }
     }
 }

@@ -204,6 +204,12 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         Some((key, _)) => Some(cx.sealing.seal(&sealing_context(S::KIND, &name), key).await?),
         None => old.and_then(|old| old.secret.clone()),
     };
+    // Whoever chose the address answers for it, even after a colleague has paused it or changed its filters.
+    let keeps_parent = old.is_some_and(|old| {
+        let before = serde_json::from_str::<S>(&old.settings);
+        !old.is_disabled && before.is_ok_and(|mut before| before.url() == settings.url())
+    });
+    let parent = cx.parent().await?;
     let new = NewIntegration {
         kind: S::KIND,
         name: &name,
@@ -211,6 +217,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         is_of_owner,
         settings: &json,
         secret: sealed.as_deref(),
+        parent: (!keeps_parent).then_some(&parent),
     };
     apply(
         cx,

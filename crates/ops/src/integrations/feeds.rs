@@ -63,7 +63,7 @@ impl Operation for ReadFeed {
         if let Some(expired) = page.expired {
             return Err(OpsError::EventsExpired(expired));
         }
-        if !cx.is_still_valid(cx.actor).await? {
+        if !cx.is_still_valid(cx.actor, reader.token_created_at).await? {
             return Err(cx.actor.denied(Text::untranslated(self.name)));
         }
         Ok(FeedPage {
@@ -140,6 +140,8 @@ struct Reader {
     feed: Integration,
     filter: Filter,
     position: i64,
+    /// Tells the reader's token from a later one with the same name.
+    token_created_at: Option<Timestamp>,
     _permit: Permit<String>,
 }
 
@@ -174,11 +176,16 @@ impl Reader {
                 cx.storage.integrations().advance(&feed, position.min(last)).await?;
             }
         }
+        let token = match cx.actor {
+            Actor::Token { name, .. } => cx.storage.api_tokens().by_name(name).await?,
+            Actor::Local { .. } | Actor::Account { .. } => None,
+        };
         let filter = settings.filter(&feed);
         Ok(Self {
             feed,
             filter,
             position,
+            token_created_at: token.map(|token| token.created_at),
             _permit,
         })
     }
@@ -223,6 +230,10 @@ impl EventStream {
             .get(feed.kind, &feed.name)
             .await?
             .is_some_and(|now| now.version == feed.version);
-        Ok(is_same && self.services.is_still_valid(&self.actor).await?)
+        Ok(is_same
+            && self
+                .services
+                .is_still_valid(&self.actor, self.reader.token_created_at)
+                .await?)
     }
 }

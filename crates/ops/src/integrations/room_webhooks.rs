@@ -38,6 +38,8 @@ pub struct RoomWebhook {
     pub name: String,
     /// Time at which it got its address.
     pub created_at: Timestamp,
+    /// Whether it is disabled because its creator's access has ended. Adding it again gives it a new address.
+    pub is_disabled: bool,
 }
 
 impl Operation for ListRoomWebhooks {
@@ -53,9 +55,11 @@ impl Operation for ListRoomWebhooks {
             .rooms()
             .webhooks(find_room(cx, &self.room).await?.number())
             .await?;
-        let webhooks = stored
-            .into_iter()
-            .map(|(name, created_at)| RoomWebhook { name, created_at });
+        let webhooks = stored.into_iter().map(|it| RoomWebhook {
+            name: it.name,
+            created_at: it.created_at,
+            is_disabled: it.is_disabled,
+        });
         Ok(RoomWebhookList {
             webhooks: webhooks.collect(),
         })
@@ -64,8 +68,8 @@ impl Operation for ListRoomWebhooks {
 
 impl Command for ListRoomWebhooks {
     fn print(&self, list: &RoomWebhookList) -> Printout {
-        Printout::table(&list.webhooks, ["NAME", "CREATED"], |it| {
-            [it.name.clone(), time_text(it.created_at)]
+        Printout::table(&list.webhooks, ["NAME", "CREATED", "DISABLED"], |it| {
+            [it.name.clone(), time_text(it.created_at), yes_or_no(it.is_disabled)]
         })
     }
 }
@@ -112,7 +116,7 @@ impl Operation for AddRoomWebhook {
             .webhooks(room.number())
             .await?
             .into_iter()
-            .filter(|(other, _)| other != name);
+            .filter(|other| other.name != name);
         if others.count() >= WEBHOOKS_MAX {
             return Err(OpsError::Refused(text!(
                 "the limit of {max} has been reached; remove one first",
@@ -120,7 +124,10 @@ impl Operation for AddRoomWebhook {
             )));
         }
         let secret = Token::new();
-        rooms.put_webhook(room.number(), name, &secret.webhook_hash()).await?;
+        let parent = cx.parent().await?;
+        rooms
+            .put_webhook(room.number(), name, &secret.webhook_hash(), &parent)
+            .await?;
         let host = room.jid.domain().split_once('.').map_or("", |(_, host)| host);
         let url = format!(
             "{}{ROOM_WEBHOOK_PATH}{}",

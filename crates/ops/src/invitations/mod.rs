@@ -8,7 +8,7 @@
 mod redeem;
 
 use auth::{InvitationToken, PasswordError, SystemRandom};
-use storage::{AccountId, HostId, InvitationAdded, InvitationPurpose, Invitations as Stored, NewInvitation};
+use storage::{AccountId, HostId, InvitationAdded, InvitationPurpose, Invitations as Stored, NewInvitation, Parent};
 
 pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
 
@@ -448,12 +448,13 @@ fn password_text(account: &str, link: &str, period: &str) -> String {
     )
 }
 
-/// An invitation for one person, without a token.
+/// An invitation for one person, without a token or a parent.
 fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
     NewInvitation {
         token_hash: [0; 32],
         host,
         made_by: cx.actor.to_string(),
+        parent: Parent::SERVER,
         purpose,
         localpart: None,
         account: None,
@@ -464,14 +465,18 @@ fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) ->
     }
 }
 
-/// Gives an invitation its token, and stores it.
+/// Gives an invitation its token and its parent, and stores it.
 async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
+    let parent = cx.parent().await?;
+    let expires_at = new.expires_at.min(cx.actor.ends_at().unwrap_or(Timestamp::MAX));
     let token = InvitationToken::generate(&SystemRandom);
     let id = match cx
         .storage
         .invitations()
         .add(&NewInvitation {
             token_hash: token.hash(),
+            parent,
+            expires_at,
             ..new
         })
         .await?

@@ -14,12 +14,7 @@ use storage::{AccountId, Invitation, InvitationPurpose, Storage};
 use text::{Translatable, text};
 use transport::PublicUrl;
 
-use crate::{
-    OpsError,
-    accounts::Password,
-    lookup::account_address,
-    sessions::{CloseReason, SessionControl},
-};
+use crate::{OpsError, accounts::Password, lookup::account_address, sessions::SessionControl};
 
 /// Longest name of a person, in characters.
 const FULL_NAME_CHARS_MAX: usize = 100;
@@ -176,8 +171,7 @@ impl Invitations {
             return Err(OpsError::NoInvitation);
         }
         if let Ok(jid) = address.parse::<Jid>() {
-            self.sessions.profile_changed(&jid);
-            self.sessions.close(&jid, &CloseReason::PasswordChanged);
+            self.sessions.access_changed(&jid, account).await;
         }
         tracing::info!(account = address, "a user set a new password with a link");
         Ok(address)

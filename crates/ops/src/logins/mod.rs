@@ -29,7 +29,7 @@ use auth::Authenticator;
 use jiff::Timestamp;
 use limits::KeyedRate;
 use setting::{Check, Choice, Properties, StaticText};
-use storage::{ConsoleLogin, ConsoleSession, DevicePassword, SessionLimits, Storage};
+use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
 use transport::Network;
 
@@ -259,10 +259,7 @@ impl Logins {
         let work = async {
             let sessions = self.storage.console_sessions();
             if let Some(session) = sessions.find(&token.hash(), self.limits()).await? {
-                let accounts = self.storage.accounts();
-                accounts
-                    .end_sign_on(session.account, DevicePassword::OWN_SOURCE)
-                    .await?;
+                self.storage.accounts().log_out_everywhere(session.account).await?;
             }
             Ok(())
         };

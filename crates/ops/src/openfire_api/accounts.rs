@@ -44,7 +44,7 @@ impl Operation for SetNames {
             };
             cx.storage
                 .accounts()
-                .relink(found.account.id, link, &named, false)
+                .relink(found.account.id, link, &named, None)
                 .await?;
             cx.sessions.sharing_changed().await;
         }

@@ -10,12 +10,12 @@ use protocol::Jid;
 
 use super::{SelfService, User};
 use crate::{
+    access::token_reminder,
     accounts::{Password, ShowVcard, VcardFields},
     invitations::MailResetLink,
     logins::Token,
     lookup::{FoundAccount, find_account},
     operation::prelude::*,
-    sessions::CloseReason,
 };
 
 /// Time in which an account gets no second mail, unless the first link was used.
@@ -77,8 +77,10 @@ impl SelfService {
         let version = authenticator
             .change_own_password(account.id, version, &no_device, new.reveal())
             .await?;
-        sessions.profile_changed(&user.jid);
-        sessions.close(&user.jid, &CloseReason::PasswordChanged);
+        sessions.access_changed(&user.jid, account.id).await;
+        if is_administrator && let Some(reminder) = token_reminder(&self.services.api_tokens_of(&user.jid).await?) {
+            self.services.tell(user.jid.as_str(), &reminder.to_string()).await;
+        }
         tracing::info!(account = %user.jid, "a user changed their password");
         self.start_login((account.id, version), None).await
     }

@@ -35,11 +35,15 @@ pub trait SessionControl: Send + Sync {
         jids.filter_map(|jid| localpart_at(&jid, host)).collect()
     }
 
-    /// Closes the sessions of a bare or full JID. Returns their number.
-    fn close(&self, jid: &Jid, why: &CloseReason) -> usize;
+    /// Closes the sessions of a bare or full JID with this text for the client, and returns their number. It revokes
+    /// nothing, so the clients can reconnect.
+    fn close(&self, jid: &Jid, reason: &str) -> usize;
 
-    /// Closes the sessions of a device that was logged out.
-    fn close_device(&self, _account: &Jid, _device: &storage::Device) {}
+    /// Makes a committed revocation take effect at once: [`Router::access_changed`]. Returns the number of sessions that
+    /// the account had on all nodes.
+    fn access_changed<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a, usize> {
+        Box::pin(std::future::ready(0))
+    }
 
     /// Prepares the deletion of an account: notifies its contacts while it still exists, and closes its sessions.
     fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a>;
@@ -99,7 +103,7 @@ pub trait SessionControl: Send + Sync {
 pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
 /// Future that completes when all clients have been notified; it cannot fail.
-pub type Notified<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+pub type Notified<'a, T = ()> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Sessions of the running server.
 #[derive(Clone)]
@@ -107,19 +111,6 @@ pub struct LocalSessions(pub Arc<Router>);
 
 /// Time in which a service must answer.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Reason for closing sessions.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CloseReason {
-    /// The password was changed.
-    PasswordChanged,
-    /// The account was locked.
-    Locked,
-    /// The account was deleted.
-    Deleted,
-    /// An operator closed the session. The value is the text for the client.
-    Operator(String),
-}
 
 /// Implementation for processes without a running server.
 #[derive(Debug, Clone, Copy, Default)]
@@ -136,7 +127,7 @@ impl SessionControl for NoSessions {
         false
     }
 
-    fn close(&self, _jid: &Jid, _why: &CloseReason) -> usize {
+    fn close(&self, _jid: &Jid, _reason: &str) -> usize {
         0
     }
 
@@ -210,15 +201,19 @@ impl SessionControl for LocalSessions {
         jids.filter_map(|jid| localpart_at(jid, host)).collect()
     }
 
-    fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
+    fn close(&self, jid: &Jid, reason: &str) -> usize {
         let remote = self.0.remote_sessions(jid);
         let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
-        self.0.close_sessions(jid, &why.error(), None) + matching.count()
+        let error = StreamError::with_text(StreamCondition::PolicyViolation, reason.to_owned());
+        self.0.close_sessions(jid, &error, None) + matching.count()
     }
 
-    fn close_device(&self, account: &Jid, device: &storage::Device) {
-        let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
-        self.0.close_device(account, device, &reason, None);
+    fn access_changed<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a, usize> {
+        let sessions = self.0.directory().sessions(account.as_str()).len() + self.0.remote_sessions(account).len();
+        Box::pin(async move {
+            self.0.access_changed(account, id, None).await;
+            sessions
+        })
     }
 
     fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a> {
@@ -319,20 +314,4 @@ pub(crate) fn error_text(error: &StanzaError) -> String {
         .text
         .as_deref()
         .map_or_else(|| error.condition.as_str().replace('-', " "), str::to_owned)
-}
-
-impl CloseReason {
-    fn error(&self) -> StreamError {
-        let (condition, text) = match self {
-            // RFC 6120 §4.9.3.16: the client should log in again.
-            Self::PasswordChanged => (StreamCondition::Reset, "the password has been changed".to_owned()),
-            Self::Locked => (StreamCondition::NotAuthorized, "the account is locked".to_owned()),
-            Self::Deleted => (
-                StreamCondition::NotAuthorized,
-                "the account has been deleted".to_owned(),
-            ),
-            Self::Operator(text) => (StreamCondition::PolicyViolation, text.clone()),
-        };
-        StreamError::with_text(condition, text)
-    }
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use protocol::Jid;
 
-use super::{CloseReason, SessionControl, SessionInfo};
+use super::{SessionControl, SessionInfo};
 use crate::{PAGE_MAX, Role, operation::prelude::*};
 
 /// List the sessions of this server. The REST API lists those of the whole cluster.
@@ -203,7 +203,7 @@ impl Operation for CloseSessions {
     async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
         let jid: Jid = self.jid.parse().map_err(|_| OpsError::NoAccountAddress(self.jid))?;
         cx.require_account_change(&jid).await?;
-        match cx.sessions.close(&jid, &CloseReason::Operator(self.reason)) {
+        match cx.sessions.close(&jid, &self.reason) {
             0 => Err(OpsError::NoSession(jid)),
             closed_sessions => Ok(Closed { closed_sessions }),
         }

@@ -6,7 +6,6 @@ use ops::{
         AccountLock, AccountOrder, AddAccount, DeleteAccount, FindAccounts, ListAccounts, SetPassword, ShowAccount,
         UnlockAccount,
     },
-    sessions::CloseReason,
 };
 use storage::{RosterItem, Subscription};
 
@@ -171,6 +170,7 @@ async fn new_password_ends_sessions_and_tokens() {
         secret: vec![1; 32],
         expires_at: Timestamp::MAX,
         credentials_version: 0,
+        revocations_version: 0,
     };
     fixture
         .storage
@@ -192,10 +192,7 @@ async fn new_password_ends_sessions_and_tokens() {
         .closed_sessions;
 
     assert_eq!(closed, 1);
-    assert_eq!(
-        *fixture.live.closed.lock().unwrap(),
-        [("a@one.example".into(), CloseReason::PasswordChanged)]
-    );
+    assert_eq!(*fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     assert!(
         fixture
             .storage
@@ -220,10 +217,7 @@ async fn lock_ends_sessions_and_stays_until_unlocked() {
         until: Some(Timestamp::constant(4_000_000_000, 0)),
     };
     fixture.call(&local(), lock_of("a@one.example", &lock)).await.unwrap();
-    assert_eq!(
-        *fixture.live.closed.lock().unwrap(),
-        [("a@one.example".into(), CloseReason::Locked)]
-    );
+    assert_eq!(*fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     let listed = fixture.call(&local(), page("one.example")).await.unwrap().accounts;
     assert_eq!(listed[0].lock, Some(lock));
     fixture
@@ -255,10 +249,7 @@ async fn deleted_account_loses_its_sessions_and_cached_data() {
         )
         .await
         .unwrap();
-    assert_eq!(
-        *fixture.live.closed.lock().unwrap(),
-        [("a@one.example".into(), CloseReason::Deleted)]
-    );
+    assert_eq!(*fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     assert_eq!(*fixture.live.forgotten.lock().unwrap(), ["a@one.example"]);
     assert!(
         fixture

@@ -311,10 +311,12 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
     world.delete("a@one.example").await;
     world.uploads.files.delete_expired().await.unwrap();
 
-    let expected = "contacts: 2, messages: 251, files: 1 | Contacts that have to share their presence again: 1.";
+    let expected = "contacts: 2, messages: 251, files: 1 | Contacts that have to share their presence again: 1. | \
+                    The restored account is locked. Unlock it if its user should have access again.";
     assert_eq!(report(&world.restore("a@one.example", false).await), expected);
     let a = world.id("a").await;
     assert_eq!(storage.accounts().credentials(a).await.unwrap(), keys);
+    storage.accounts().set_lock(a, None).await.unwrap();
     assert!(read(&world.uploads, "film").await.unwrap() == film);
     let renewed = world.fixture.live.new_contacts.lock().unwrap().clone();
     assert_eq!(renewed, [("a@one.example".to_owned(), "b@one.example".to_owned())]);

@@ -183,6 +183,7 @@ async fn last_owner_cannot_be_removed() {
                 &local(),
                 RevokeRole {
                     jid: "a@one.example".to_owned(),
+                    ..RevokeRole::default()
                 },
             )
             .await,
@@ -205,6 +206,7 @@ async fn last_owner_cannot_be_removed() {
             &local(),
             RevokeRole {
                 jid: "a@one.example".to_owned(),
+                ..RevokeRole::default()
             },
         )
         .await
@@ -230,6 +232,7 @@ async fn only_owners_grant_roles_and_only_for_existing_hosts() {
                 &actor,
                 RevokeRole {
                     jid: "a@one.example".to_owned(),
+                    ..RevokeRole::default()
                 },
             )
             .await;

@@ -55,8 +55,8 @@ async fn a_device_is_logged_out() {
         .unwrap()
         .knows_password;
     assert!(knows_password);
-    let closed = fixture.live.logged_out.lock().unwrap().clone();
-    assert_eq!(closed, ["a@one.example/x"]);
+    let closed = fixture.live.revoked.lock().unwrap().clone();
+    assert_eq!(closed, [address]);
     let unknown = fixture
         .call(
             &local(),
@@ -136,7 +136,7 @@ async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
         }
         .unwrap();
         assert_eq!(services.list(account).await.unwrap(), [], "{operation}");
-        let reloaded = std::mem::take(&mut *fixture.live.reloaded.lock().unwrap());
+        let reloaded = std::mem::take(&mut *fixture.live.revoked.lock().unwrap());
         assert_eq!(reloaded, [address], "{operation}");
     }
 }

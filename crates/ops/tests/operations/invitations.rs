@@ -11,7 +11,6 @@ use ops::{
         CreateInvitation, CreatePasswordLink, InvitationFor, InvitationSettings, InviteContact, ListInvitations,
         RevokeInvitation,
     },
-    sessions::CloseReason,
 };
 use storage::GroupConfig;
 
@@ -374,8 +373,7 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
         .check_password("one.example", "a", "new", FROM)
         .await;
     assert!(login.is_ok(), "the new password is valid");
-    let closed = ("a@one.example".to_owned(), CloseReason::PasswordChanged);
-    assert_eq!(*world.fixture.live.closed.lock().unwrap(), [closed]);
+    assert_eq!(*world.fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     let again = world.invitations.set_password(&token, &password("other")).await;
     assert!(matches!(again, Err(OpsError::NoInvitation)), "{again:?}");
     // An invitation for an account sets nobody's password.

@@ -48,7 +48,7 @@ use futures_util::TryStreamExt;
 use ops::{
     Actor, Role, Services,
     accounts::{AccountLock, AddAccount, ExportAccount, LockAccount, Password},
-    sessions::{Change, CloseReason, Notified, SessionControl, SessionInfo},
+    sessions::{Change, Notified, SessionControl, SessionInfo},
 };
 use protocol::{Element, Jid};
 use router::Share;
@@ -65,11 +65,10 @@ struct Fixture {
 /// Records its calls, and has three sessions.
 #[derive(Default)]
 struct FakeSessions {
-    closed: Mutex<Vec<(String, CloseReason)>>,
-    logged_out: Mutex<Vec<String>>,
+    closed: Mutex<Vec<String>>,
+    revoked: Mutex<Vec<String>>,
     left: Mutex<Vec<String>>,
     forgotten: Mutex<Vec<String>>,
-    reloaded: Mutex<Vec<String>>,
     sharing_changes: Mutex<usize>,
     /// Database for reading the audit log while groups change.
     storage: OnceLock<Storage>,
@@ -97,16 +96,14 @@ impl SessionControl for FakeSessions {
         self.list().iter().any(|session| session.jid == full.as_str())
     }
 
-    fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
-        self.closed.lock().unwrap().push((jid.to_string(), why.clone()));
+    fn close(&self, jid: &Jid, _: &str) -> usize {
+        self.closed.lock().unwrap().push(jid.to_string());
         1
     }
 
-    fn close_device(&self, account: &Jid, device: &storage::Device) {
-        self.logged_out
-            .lock()
-            .unwrap()
-            .push(format!("{account}/{}", device.resource));
+    fn access_changed<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a, usize> {
+        self.revoked.lock().unwrap().push(account.to_string());
+        Box::pin(std::future::ready(1))
     }
 
     fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a> {
@@ -117,10 +114,6 @@ impl SessionControl for FakeSessions {
     fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> Notified<'a> {
         self.left.lock().unwrap().push(domain.to_owned());
         Box::pin(std::future::ready(()))
-    }
-
-    fn profile_changed(&self, account: &Jid) {
-        self.reloaded.lock().unwrap().push(account.to_string());
     }
 
     fn forget(&self, account: &Jid) {

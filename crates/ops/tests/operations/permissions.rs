@@ -236,6 +236,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
         );
     }
     assert!(fixture.live.closed.lock().unwrap().is_empty());
+    assert!(fixture.live.revoked.lock().unwrap().is_empty());
     assert_eq!(
         fixture
             .call(

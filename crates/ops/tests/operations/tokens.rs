@@ -13,6 +13,7 @@ use ops::{
     Actor, OpsError, Role,
     access::{CreateToken, CreatedToken, ListTokens, RemoveSecondFactor, RevokeToken, RoleName, TokenError},
     accounts::{AddAccount, SetPassword, UnlockAccount},
+    invitations::CreateInvitation,
 };
 use storage::{Clock, Options, Storage};
 use testkit_ops::grant;
@@ -259,4 +260,32 @@ async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
     ));
     clock.0.store(NOW + 3_601 * SECOND, Ordering::Relaxed);
     assert!(matches!(fixture.token_actor("x", FROM).await, Err(TokenError::Wrong)));
+}
+
+#[tokio::test]
+async fn link_expires_with_its_token_and_a_request_in_flight_creates_none_after_the_revocation() {
+    let (_, fixture) = token_fixture().await;
+    let end = ops::time(NOW + 10 * SECOND);
+    let request = CreateToken {
+        expires_at: Some(end),
+        ..token_request("short", None)
+    };
+    let token = fixture.call(&owner(), request).await.unwrap().token;
+    let actor = fixture.token_actor(&token, FROM).await.unwrap();
+    let invitation = CreateInvitation {
+        host: "one.example".to_owned(),
+        ..CreateInvitation::default()
+    };
+    assert_eq!(fixture.call(&actor, invitation.clone()).await.unwrap().expires_at, end);
+
+    fixture
+        .call(
+            &local(),
+            RevokeToken {
+                name: "short".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert!(fixture.call(&actor, invitation).await.is_err());
 }

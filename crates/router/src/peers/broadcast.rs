@@ -108,18 +108,6 @@ impl Router {
         self.close_here(account, reason, spared)
     }
 
-    /// Closes the sessions of a device on all nodes, as [`Self::close_sessions`] does.
-    pub fn close_device(&self, account: &Jid, device: &storage::Device, reason: &StreamError, spared: Option<u64>) {
-        let here = self.directory().sessions(account.bare_str());
-        let remote = self.remote_sessions(account);
-        let all = here.iter().map(|it| &it.jid).chain(remote.iter().map(|it| &it.jid));
-        // Several clients can use one device password. Their resources end with its id.
-        let with_password = all.filter(|jid| device.has_own_password && jid.as_str().ends_with(&device.client));
-        for full in with_password.chain(&account.with_resource(&device.resource)) {
-            self.close_sessions(full, reason, spared);
-        }
-    }
-
     /// Drops cached data about an account on all nodes. To be called after the account was created or deleted, and the
     /// change committed.
     pub fn forget_account(&self, account: &Jid) {
@@ -132,7 +120,7 @@ impl Router {
         if account.is_bare()
             && let Some(account) = self.accounts().cached(account.as_str())
         {
-            account.close_unbound();
+            account.close_unbound(i64::MAX);
         }
         let sessions = self.directory().sessions(account.bare_str());
         let meant = sessions.iter().filter(|session| {

@@ -118,6 +118,12 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         message: &'a [u8],
     },
+    /// Some of the account's access was revoked. `access` is its state afterwards; `None` if it was deleted.
+    AccessChanged {
+        account: &'a str,
+        id: storage::AccountId,
+        access: Option<storage::AccountAccess>,
+    },
 }
 
 /// Reason for the release of a row.

@@ -126,6 +126,7 @@ impl Router {
                     self.accounts().forget(&account.jid);
                 }
             }
+            Frame::AccessChanged { account, id, access } => self.on_access_changed(account, id, access.as_ref()),
             Frame::CloseSessions {
                 account,
                 condition,

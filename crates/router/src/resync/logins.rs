@@ -1,11 +1,13 @@
 //! Ends sessions whose login the database no longer backs, and evicts deleted accounts from the cache.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use protocol::{StreamCondition, StreamError};
-use storage::{AccountAccess, Changed, Storage, StorageError};
+use protocol::{Jid, StreamCondition, StreamError};
+use storage::{AccountAccess, AccountId, Changed, Storage, StorageError};
 
 use super::{Holder, Stale};
-use crate::{Account, Context, Directory, Session, database_timeout::within_timeout};
+use crate::{Account, Context, Directory, Router, Session, database_timeout::within_timeout, peers::frame::Frame};
 
 /// Flag of a session that a resync has closed.
 pub(crate) const REVOKED: &str = "revoked";
@@ -18,6 +20,7 @@ pub(super) struct Logins;
 enum Revocation {
     Deleted,
     Locked,
+    Dropped,
     DeviceLoggedOut,
     CredentialsChanged,
 }
@@ -38,6 +41,7 @@ impl Holder for Logins {
                 if access.is_none() {
                     cx.router.accounts().evict(account);
                 }
+                close_unbound(account, access);
                 sessions.retain(|session| session.account.id == account.id);
                 for session in sessions {
                     match Revocation::of(&session, access) {
@@ -58,6 +62,62 @@ impl Holder for Logins {
         }
         result
     }
+}
+
+impl Router {
+    /// Makes a committed [revocation](storage::RevocationEvent) take effect at once, instead of at the next poll of the
+    /// journal. The notification carries the account's state, for nodes that cannot reach the database. The local session
+    /// whose generation is `spared` is left to the next poll, so that it can receive its answer.
+    pub async fn access_changed(self: &Arc<Self>, account: &Jid, id: AccountId, spared: Option<u64>) {
+        self.reload_profile(account.as_str());
+        let access = match within_timeout(self.storage().accounts().access(&[id])).await {
+            Ok(mut stored) => stored.remove(&id),
+            Err(error) => {
+                tracing::warn!(target: "router", %error, "could not read a revocation; closing all of the account's sessions");
+                self.close_sessions(account, &StreamError::new(StreamCondition::Reset), spared);
+                return;
+            }
+        };
+
+        self.cluster_state().send_all(&Frame::AccessChanged {
+            account: account.as_str(),
+            id,
+            access: access.as_ref().map(AccountAccess::abridged),
+        });
+        self.close_revoked(account, id, access.as_ref(), spared);
+    }
+
+    pub(crate) fn on_access_changed(&self, account: &str, id: AccountId, access: Option<&AccountAccess>) {
+        let Ok(account) = account.parse::<Jid>() else { return };
+        if let Some((host, localpart)) = self.hosts().id(account.domain()).zip(account.local()) {
+            self.storage().accounts().forget_login(host, localpart);
+        }
+        self.close_revoked(&account, id, access, None);
+    }
+
+    fn close_revoked(&self, account: &Jid, id: AccountId, access: Option<&AccountAccess>, spared: Option<u64>) {
+        if let Some(cached) = self.accounts().cached(account.as_str())
+            && cached.id == id
+        {
+            close_unbound(&cached, access);
+        }
+        for session in self.directory().sessions(account.as_str()) {
+            // A login can overtake the notification.
+            let is_newer = access.is_some_and(|access| session.credentials_version() > access.credentials_version);
+            if session.account.id != id || is_newer || Some(session.generation) == spared {
+                continue;
+            }
+            if let Some(revocation) = Revocation::of(&session, access) {
+                revocation.close(&session);
+            }
+        }
+    }
+}
+
+/// This only frees connections early: binding and resumption validate the login themselves.
+fn close_unbound(account: &Account, access: Option<&AccountAccess>) {
+    let open = access.filter(|access| !access.is_locked);
+    account.close_unbound(open.map_or(i64::MAX, |access| access.credentials_version));
 }
 
 /// Closes a session with outdated credentials, unless it turns out to have changed the password itself.
@@ -84,12 +144,14 @@ impl Revocation {
         let Some(access) = access else {
             return Some(Self::Deleted);
         };
-        let client = &session.client;
+        let is_outdated = access.credentials_version != session.credentials_version();
         if access.is_locked {
             Some(Self::Locked)
-        } else if access.is_device_revoked(&client.id, session.resource(), client.revocations_version) {
+        } else if session.is_device_revoked(access) {
             Some(Self::DeviceLoggedOut)
-        } else if access.credentials_version != session.credentials_version() {
+        } else if is_outdated && access.has_left {
+            Some(Self::Dropped)
+        } else if is_outdated {
             Some(Self::CredentialsChanged)
         } else {
             None
@@ -100,6 +162,10 @@ impl Revocation {
         let (condition, text) = match self {
             Self::Deleted => (StreamCondition::NotAuthorized, "the account has been deleted"),
             Self::Locked => (StreamCondition::NotAuthorized, "the account is locked"),
+            Self::Dropped => (
+                StreamCondition::NotAuthorized,
+                "your organisation has no active account with this name",
+            ),
             Self::DeviceLoggedOut => (StreamCondition::NotAuthorized, "this device was logged out"),
             // RFC 6120 §4.9.3.16: the client should log in again.
             Self::CredentialsChanged => (StreamCondition::Reset, "the password has been changed"),

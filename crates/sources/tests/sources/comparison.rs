@@ -221,7 +221,7 @@ async fn login_tokens_from_before_schema_14_stay_valid() {
         world
             .storage
             .accounts()
-            .relink(ann.id, &ann.link, &earlier, false)
+            .relink(ann.id, &ann.link, &earlier, None)
             .await
             .unwrap()
     );

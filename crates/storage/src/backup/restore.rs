@@ -7,6 +7,7 @@ use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
 use super::SnapshotInfo;
 use super::columns::{self, ColumnValue, TableColumns};
 use crate::db::{Access, Connection, Db, LongTransaction, args};
+use crate::grants::Leavers;
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
@@ -31,6 +32,9 @@ pub struct Restore {
     references: BTreeMap<&'static str, Vec<(i64, i64)>>,
     /// Names of the counters that the database had. An older copy may lack some.
     counters: Vec<String>,
+    leavers: Leavers,
+    /// Schema version of the tables before the restore.
+    found: i64,
     info: SnapshotInfo,
     now: i64,
 }
@@ -96,6 +100,7 @@ impl Restore {
         }
         migrate::run_until(&db, version, now).await?;
         check_unused(&db, replace).await?;
+        let leavers = Leavers::read(&db, found, now).await?;
         let tables = columns::of_version(version).await?;
         let counters = db.rows("SELECT name FROM counters", args![]).await?;
         let counters = counters.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
@@ -120,6 +125,8 @@ impl Restore {
             tables,
             references: BTreeMap::new(),
             counters,
+            leavers,
+            found,
             info: info.clone(),
             now,
         })
@@ -165,7 +172,7 @@ impl Restore {
         Ok(insert(&mut self.tx, table, &rows).await?)
     }
 
-    /// Commits all rows, and upgrades older tables.
+    /// Commits all rows, and upgrades older tables. Accounts that were locked or deleted before the restore are locked.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), RestoreError> {
         let Self {
@@ -174,6 +181,8 @@ impl Restore {
             tables,
             references,
             counters,
+            leavers,
+            found,
             info,
             now,
         } = self;
@@ -206,8 +215,12 @@ impl Restore {
         let index_again = "UPDATE counters SET value = (SELECT COALESCE(MIN(id) - 1, 0) FROM message_log WHERE id <= 0) \
                            WHERE name = 'message_words'";
         tx.execute(index_again.to_owned(), args![]).await?;
+        for backfill in migrate::backfills(db.kind(), info.schema_version, found) {
+            tx.execute_script(backfill).await?;
+        }
         tx.commit().await?;
         migrate::run(&db, now).await?;
+        leavers.lock(&db).await?;
         db.end_epoch().await?;
         db.close().await;
         Ok(())

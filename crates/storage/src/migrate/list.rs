@@ -72,6 +72,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(23, "database epoch", "0023_database_epoch.sql", needs HEARTH_0_1_0),
     migration!(24, "clock checks", "0024_clock_checks.sql", needs HEARTH_0_1_0),
     migration!(25, "change journal", "0025_change_journal.sql", needs HEARTH_0_1_0),
+    migration!(26, "grant parents", "0026_grant_parents.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

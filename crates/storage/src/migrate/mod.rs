@@ -75,6 +75,17 @@ pub(crate) fn takes_rows_of(found: i64, version: i64) -> bool {
     found <= newest_version() && applied.all(|migration| migration.needs.schema_version <= version)
 }
 
+/// The backfill sections of the migrations after `version` up to `found`. Rows that are restored into newer tables have
+/// missed them.
+pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'static str> {
+    let missed = until(MIGRATIONS, found)
+        .iter()
+        .filter(|migration| migration.version > version);
+    missed
+        .filter_map(|migration| Some(migration.sql(kind).split_once("\n-- Backfill\n")?.1))
+        .collect()
+}
+
 /// Reads the version and tests for write access. Changes nothing. Fails like [`run`] if the tables do not fit.
 pub(crate) async fn inspect(db: &Db) -> Result<Inspection, StorageError> {
     inspect_for(db, MIGRATIONS).await

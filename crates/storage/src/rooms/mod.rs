@@ -47,7 +47,7 @@ pub use search::{FoundRoom, RoomFilter, RoomOrder};
 use services::of_service;
 pub use services::{RoomService, RoomServiceConfig};
 pub use visits::{PastRoom, RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
-pub use webhooks::WebhookRoom;
+pub use webhooks::{StoredRoomWebhook, WebhookRoom};
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Changed, Clock, Log, StorageError};

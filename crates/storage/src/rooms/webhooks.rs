@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 
 use super::{RoomNumber, RoomService, Rooms};
-use crate::db::{Sql, args};
-use crate::{HostId, StorageError};
+use crate::db::{Row, Sql, args};
+use crate::{HostId, Parent, StorageError};
 
 /// The room of an incoming webhook.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,18 +17,42 @@ pub struct WebhookRoom {
     pub localpart: String,
 }
 
+/// An incoming webhook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredRoomWebhook {
+    /// Its name.
+    pub name: String,
+    /// When it got its secret.
+    pub created_at: Timestamp,
+    /// Whether it is [disabled](crate::GrantOutcome::Disable) because its creator's access has ended.
+    pub is_disabled: bool,
+}
+
 impl Rooms {
-    /// Names and creation times of the incoming webhooks of a room, sorted by name.
+    /// The incoming webhooks of a room, sorted by name.
     #[crate::boxed]
-    pub async fn webhooks(&self, room: RoomNumber) -> Result<Vec<(String, Timestamp)>, StorageError> {
-        const LIST: &str = "SELECT name, created_at FROM room_webhooks WHERE room_id = ? ORDER BY name";
+    pub async fn webhooks(&self, room: RoomNumber) -> Result<Vec<StoredRoomWebhook>, StorageError> {
+        const LIST: &str = "SELECT name, created_at, is_disabled FROM room_webhooks WHERE room_id = ? ORDER BY name";
         let rows = self.db.rows(LIST, args![room.get()]).await?;
-        rows.iter().map(|row| Ok((row.text(0)?, row.time(1)?))).collect()
+        let read = |row: &Row| {
+            Ok(StoredRoomWebhook {
+                name: row.text(0)?,
+                created_at: row.time(1)?,
+                is_disabled: row.flag(2)?,
+            })
+        };
+        rows.iter().map(read).collect()
     }
 
     /// Adds an incoming webhook, or gives it another secret. Its name has at most 255 bytes.
     #[crate::boxed]
-    pub async fn put_webhook(&self, room: RoomNumber, name: &str, secret_hash: &[u8]) -> Result<(), StorageError> {
+    pub async fn put_webhook(
+        &self,
+        room: RoomNumber,
+        name: &str,
+        secret_hash: &[u8],
+        parent: &Parent,
+    ) -> Result<(), StorageError> {
         const PUT: Sql = Sql::differing(
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
              ON CONFLICT (room_id, name) DO UPDATE SET secret_hash = excluded.secret_hash, \
@@ -36,8 +60,18 @@ impl Rooms {
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE secret_hash = VALUES(secret_hash), created_at = VALUES(created_at)",
         );
+        const ADOPT: &str =
+            "UPDATE room_webhooks SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE secret_hash = ?";
         let values = args![room.get(), name, secret_hash, self.clock.now()];
-        self.db.execute(PUT, values).await.map(drop)
+        let mut tx = self.db.begin().await?;
+        tx.hold_parent(parent, self.clock.now()).await?;
+        tx.execute(PUT, values).await?;
+        tx.execute(
+            ADOPT,
+            args![parent.account_column(), parent.token.as_deref(), secret_hash],
+        )
+        .await?;
+        tx.commit().await
     }
 
     /// Removes an incoming webhook. Returns `false` if there is none.
@@ -47,11 +81,11 @@ impl Rooms {
         Ok(self.db.execute(REMOVE, args![room.get(), name]).await? > 0)
     }
 
-    /// Finds the room of a secret, unless that room is destroyed.
+    /// Finds the room of a secret, unless the webhook is disabled or the room destroyed.
     #[crate::boxed]
     pub async fn find_webhook(&self, secret_hash: &[u8]) -> Result<Option<WebhookRoom>, StorageError> {
         const FIND: &str = "SELECT w.name, r.host_id, r.name FROM room_webhooks w JOIN rooms r ON r.id = w.room_id \
-                            WHERE w.secret_hash = ? AND r.destroyed_at IS NULL";
+                            WHERE w.secret_hash = ? AND w.is_disabled = 0 AND r.destroyed_at IS NULL";
         let Some(row) = self.db.row(FIND, args![secret_hash]).await? else {
             return Ok(None);
         };

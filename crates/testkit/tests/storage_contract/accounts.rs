@@ -195,7 +195,13 @@ async fn a_credential_upgrade_never_undoes_a_password_change(g: Fixture) {
 async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
     let accounts = g.storage.accounts();
     let id = g.account("juliet").await;
-    let is_valid = async |version| accounts.is_login_valid(g.host, "juliet", id, version).await.unwrap();
+    let is_valid = async |version| {
+        accounts
+            .valid_login(g.host, "juliet", id, version)
+            .await
+            .unwrap()
+            .is_some()
+    };
     assert!(is_valid(0).await);
     let own = accounts
         .change_own_credentials(id, 0, &storage::PushDevice::default(), &credentials(1))
@@ -220,7 +226,13 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
 async fn a_login_ends_with_its_account_and_a_lock(g: Fixture) {
     let accounts = g.storage.accounts();
     let id = g.account("juliet").await;
-    let is_valid = async |account| accounts.is_login_valid(g.host, "juliet", account, 0).await.unwrap();
+    let is_valid = async |account| {
+        accounts
+            .valid_login(g.host, "juliet", account, 0)
+            .await
+            .unwrap()
+            .is_some()
+    };
     accounts.set_lock(id, Some(&Lock::default())).await.unwrap();
     assert!(!is_valid(id).await);
     accounts.set_lock(id, None).await.unwrap();
@@ -557,6 +569,7 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
         secret: vec![1],
         expires_at: jiff::Timestamp::MAX,
         credentials_version: 0,
+        revocations_version: 0,
     };
     s.tokens().issue(old, "phone", &token, None).await.unwrap();
     let item = RosterItem {

@@ -16,6 +16,7 @@ on_every_database!(
 fn token(name: &str, account: storage::AccountId, role: Role) -> NewApiToken {
     NewApiToken {
         name: name.to_owned(),
+        parent: storage::Parent::SERVER,
         account,
         role,
         expires_at: None,

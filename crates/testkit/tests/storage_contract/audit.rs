@@ -92,6 +92,7 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
             b"hash",
             &NewApiToken {
                 name: "t".into(),
+                parent: storage::Parent::SERVER,
                 account: juliet,
                 role: Role::Owner,
                 expires_at: None,

@@ -40,6 +40,7 @@ async fn issue(g: &Fixture, account: AccountId, client: &str) {
         secret: vec![1; 32],
         expires_at: storage::time(START + SECOND),
         credentials_version: 0,
+        revocations_version: 0,
     };
     let tokens = g.storage.tokens();
     assert!(tokens.issue(account, client, &token, None).await.unwrap());
@@ -124,14 +125,26 @@ async fn a_revoked_device_loses_its_tokens(g: Fixture) {
     for client in ["both", "token", "other"] {
         issue(&g, juliet, client).await;
     }
-    for device in list(&g, juliet).await {
+    for device in list(&g, juliet).await.into_iter().filter(|it| it.client != "other") {
         assert_eq!(devices.revoke(romeo, device.id).await.unwrap(), None);
         assert_eq!(devices.revoke(juliet, device.id).await.unwrap(), Some(device));
     }
-    let left = list(&g, juliet).await;
+    let mut left = list(&g, juliet).await;
+    left.retain(|it| it.client != "other");
     assert_eq!(left.len(), 1, "it can log in with the password");
     assert_eq!((left[0].client.as_str(), left[0].has_token), ("both", false));
     let tokens = g.storage.tokens();
+    let renewed = NewToken {
+        mechanism: "HT-SHA-256-NONE".to_owned(),
+        secret: vec![2; 32],
+        expires_at: storage::time(START + SECOND),
+        credentials_version: 0,
+        revocations_version: 0,
+    };
+    assert!(
+        !tokens.issue(juliet, "token", &renewed, None).await.unwrap(),
+        "a login from before the logout gets no new token"
+    );
     assert_eq!(tokens.find(juliet, "token").await.unwrap().len(), 0);
     assert_eq!(tokens.find(juliet, "other").await.unwrap().len(), 1);
 }

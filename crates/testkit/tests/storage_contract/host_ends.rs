@@ -93,6 +93,7 @@ async fn deleting_a_host_deletes_its_data_and_nothing_else(g: Fixture) {
     ] {
         let token = NewApiToken {
             name: name.to_owned(),
+            parent: storage::Parent::SERVER,
             account,
             role,
             expires_at: None,

@@ -112,6 +112,7 @@ async fn a_change_ends_the_progress_of_the_former_version(g: Fixture) {
     let (it, kind) = (g.storage.integrations(), IntegrationKind::Webhook);
     let get = async || it.get(kind, "audit").await.unwrap().unwrap();
     let new = NewIntegration {
+        parent: None,
         kind,
         name: "audit",
         host: None,

@@ -27,6 +27,7 @@ fn new(g: &Fixture, token: u8) -> NewInvitation {
         token_hash: [token; 32],
         host: g.host,
         made_by: "the test".to_owned(),
+        parent: storage::Parent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: None,
         account: None,

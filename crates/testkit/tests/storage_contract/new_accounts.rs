@@ -108,6 +108,7 @@ async fn accounts_with_a_name_that_is_not_free_are_not_created(g: Fixture) {
         token_hash: [1; 32],
         host: g.host,
         made_by: "the test".to_owned(),
+        parent: storage::Parent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: Some("romeo".to_owned()),
         account: None,

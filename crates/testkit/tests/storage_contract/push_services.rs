@@ -194,8 +194,17 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
     assert_eq!(left().await, "4");
     accounts.change_credentials(juliet, &keys).await.unwrap();
     assert_eq!(left().await, "");
-    assert!(!services.disable_all(juliet).await.unwrap());
+    let outdated = storage::LoginVersions {
+        credentials: 0,
+        revocations: 0,
+    };
+    assert!(
+        services
+            .enable_for_login(juliet, Some(outdated), SERVICE, "late", &desk, None)
+            .await
+            .is_err()
+    );
     assert_eq!(list(&g, romeo).await.len(), all.len());
-    assert!(services.disable_all(romeo).await.unwrap());
+    accounts.set_lock(romeo, Some(&storage::Lock::default())).await.unwrap();
     assert_eq!(list(&g, romeo).await, []);
 }

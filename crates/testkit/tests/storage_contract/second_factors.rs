@@ -155,6 +155,6 @@ async fn a_password_change_ends_all_logins(g: Fixture) {
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
     assert!(sessions.find_waiting(&[3; 32]).await.unwrap().is_none());
     assert!(sessions.find(&[2; 32], LIMITS).await.unwrap().is_some());
-    assert_eq!(sessions.remove_all(b).await.unwrap(), 1);
+    sessions.remove_all(b).await.unwrap();
     assert!(sessions.find(&[2; 32], LIMITS).await.unwrap().is_none());
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use storage::{
     AccountId, Credentials, Cutoff, DevicePassword, Devices, GroupConfig, ListQuota, Lock, NewAccount, NewAccountData,
-    NewToken, OriginKind, PushDevice, RosterItem, ShownTo, SourceComparison, SourceLink, StorageError,
+    NewToken, OriginKind, PushDevice, RevocationEvent, RosterItem, ShownTo, SourceComparison, SourceLink, StorageError,
 };
 
 use crate::Fixture;
@@ -60,6 +60,7 @@ impl Fixture {
             secret: vec![1; 32],
             expires_at: after(1),
             credentials_version: 0,
+            revocations_version: 0,
         };
         let (storage, hash) = (&self.storage, id.get().to_be_bytes());
         storage.tokens().issue(id, "phone", &token, None).await.unwrap();
@@ -117,26 +118,32 @@ async fn a_link_changes_only_from_its_present_value_and_ends_what_it_must(g: Fix
         left_at: Some(after(0)),
         ..staff.clone()
     };
-    for (name, to, has_new_password, expected) in [
-        ("renamed", &renamed, false, ALL_ACCESS),
-        ("password", &renamed, true, "login device push"),
-        ("left", &left, false, ""),
-        ("taken", &link("shop"), false, ""),
-        ("freed", &SourceLink::default(), false, ""),
+    for (name, to, noticed, expected) in [
+        ("renamed", &renamed, None, ALL_ACCESS),
+        (
+            "entry",
+            &renamed,
+            Some(RevocationEvent::BackendEntryChanged),
+            "login device push",
+        ),
+        ("password", &renamed, Some(RevocationEvent::BackendPasswordChanged), ""),
+        ("left", &left, None, ""),
+        ("taken", &link("shop"), None, ""),
+        ("freed", &SourceLink::default(), None, ""),
     ] {
         let id = g.account_of_source(name).await;
         g.give_access(id).await;
-        assert!(!accounts.relink(id, &link("outdated"), to, true).await.unwrap());
+        assert!(!accounts.relink(id, &link("outdated"), to, noticed).await.unwrap());
         assert_eq!(g.access(id).await, ALL_ACCESS, "{name}");
 
-        assert!(accounts.relink(id, &staff, to, has_new_password).await.unwrap());
+        assert!(accounts.relink(id, &staff, to, noticed).await.unwrap());
         assert_eq!(g.access(id).await, expected, "{name}");
         let login = accounts.for_login(g.host, name, true).await.unwrap().unwrap();
         assert_eq!((&login.link, &login.credentials), (to, &credentials(1)));
     }
     assert!(
         !accounts
-            .relink(AccountId::new(1000), &staff, &left, false)
+            .relink(AccountId::new(1000), &staff, &left, None)
             .await
             .unwrap()
     );
@@ -180,7 +187,7 @@ async fn groups_know_their_source_and_the_names_of_their_members(g: Fixture) {
     };
     g.storage
         .accounts()
-        .relink(ann, &link("staff"), &named, false)
+        .relink(ann, &link("staff"), &named, None)
         .await
         .unwrap();
     let after = groups.shared(&[].into()).await.unwrap();
@@ -321,10 +328,7 @@ async fn sign_ons_keep_their_tokens_and_codes_work_once(g: Fixture) {
         g.give_access(id).await;
     }
     accounts.end_sign_on(ann, "sso").await.unwrap();
-    assert_eq!(
-        [g.access(ann).await, g.access(ben).await],
-        ["token browser push", ALL_ACCESS]
-    );
+    assert_eq!([g.access(ann).await, g.access(ben).await], ["token push", ALL_ACCESS]);
     assert_eq!(page(start, 10).await, [(ben, None, after(0))]);
 
     let other_node = g.open_again(|_| {}).await;

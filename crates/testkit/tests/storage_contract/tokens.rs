@@ -19,6 +19,7 @@ fn token(secret: u8, expires_at: i64) -> NewToken {
         secret: vec![secret; 32],
         expires_at: storage::time(expires_at),
         credentials_version: 0,
+        revocations_version: 0,
     }
 }
 

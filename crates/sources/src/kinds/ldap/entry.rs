@@ -23,6 +23,8 @@ pub(super) const PASSWORD_CHANGED: [&str; 6] = [
     "entryCSN",
     "modifyTimestamp",
 ];
+/// Number of leading [`PASSWORD_CHANGED`] attributes that change only with the password.
+pub(super) const PASSWORD_ONLY: usize = 4;
 
 /// Attributes for [`is_built_in`].
 pub(super) const KIND: [&str; 2] = ["objectClass", "isCriticalSystemObject"];

@@ -15,7 +15,7 @@ use url::Url;
 use super::{Kind, Network, Opened, TEXT, required};
 use crate::{AccountSource, Answer, Listing, Person, Profile, SourceError, json_client::Encryption};
 use connection::Connection;
-use entry::{PASSWORD_CHANGED, STATUS, first_value, value, values};
+use entry::{PASSWORD_CHANGED, PASSWORD_ONLY, STATUS, first_value, value, values};
 
 pub(super) const KIND: Kind = Kind {
     name: "ldap",
@@ -242,6 +242,7 @@ impl Directory {
                 email: first_value(entry, &self.settings.email_attribute).to_owned(),
             },
             password_version: Some(crate::vcard::clean(first_value(entry, &PASSWORD_CHANGED))),
+            is_password_version_coarse: first_value(entry, &PASSWORD_CHANGED[..PASSWORD_ONLY]).is_empty(),
             ..Person::default()
         }
     }

@@ -1,0 +1,173 @@
+//! What administrators have set up under their own authority. [`storage::GrantKind::after`] decides when it ends.
+
+use protocol::Jid;
+use storage::{AccountId, ChildGrant, GrantKind, Parent};
+
+use super::administrators::{account_id, stored_role};
+use crate::{Role, logins::Token, operation::prelude::*};
+
+/// Number of grants that a refusal names.
+const NAMED_MAX: usize = 20;
+
+/// List the API tokens, links, webhooks and hooks that an administrator has set up.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListGrants {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
+    pub jid: String,
+}
+
+/// Everything that an administrator has set up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GrantList {
+    /// The entries, by kind.
+    pub grants: Vec<GrantInfo>,
+}
+
+/// Something that an administrator has set up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GrantInfo {
+    /// Its kind, with its name or ID.
+    #[schema(value_type = String)]
+    pub description: Text,
+    /// Whether another owner can take it over. Otherwise it ends with the role.
+    pub is_transferable: bool,
+}
+
+impl Operation for ListGrants {
+    const NAME: &str = "admin.grants";
+    const ROUTE: Route = Route::get("/administrators/{jid}/grants");
+    const NEEDS: Needs = Needs::Server;
+    const EFFECTS: &[Effect] = &[];
+    type Output = GrantList;
+
+    async fn run(self, cx: Call<'_>) -> Result<GrantList, OpsError> {
+        let account = account_id(&cx.storage, &self.jid).await?;
+        let stored = cx.storage.administrators().child_grants(account).await?;
+        Ok(GrantList {
+            grants: stored.iter().map(GrantInfo::of).collect(),
+        })
+    }
+}
+
+impl Command for ListGrants {
+    fn print(&self, list: &GrantList) -> Printout {
+        Printout::table(&list.grants, ["GRANT", "TRANSFERABLE"], |it| {
+            [it.description.to_string(), yes_or_no(it.is_transferable)]
+        })
+    }
+}
+
+impl GrantInfo {
+    fn of(grant: &ChildGrant) -> Self {
+        let name = grant.name.as_str();
+        let description = match grant.kind {
+            GrantKind::ApiToken | GrantKind::ScopedToken => text!("API token {name}"),
+            GrantKind::IssuedPasswordLink => text!("password link {name}"),
+            GrantKind::Invitation => text!("invitation {name}"),
+            GrantKind::Webhook => text!("webhook {name}"),
+            GrantKind::Hook => text!("hook {name}"),
+            GrantKind::RoomWebhook => text!("room webhook {name}"),
+            other => Text::untranslated(format!("{}: {name}", other.description())),
+        };
+        Self {
+            description,
+            is_transferable: grant.kind.is_transferable(),
+        }
+    }
+}
+
+/// Refuses to remove an administrator until somebody decides about what they have set up.
+pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> Result<(), OpsError> {
+    let grants = cx
+        .call(ListGrants {
+            jid: account.to_owned(),
+        })
+        .await?
+        .grants;
+    if !grants.iter().any(|grant| grant.is_transferable) {
+        return Ok(());
+    }
+
+    let mut names: Vec<_> = grants
+        .iter()
+        .take(NAMED_MAX)
+        .map(|grant| grant.description.to_string())
+        .collect();
+    if grants.len() > NAMED_MAX {
+        names.push("…".to_owned());
+    }
+    Err(OpsError::Refused(text!(
+        "{account} has set up {list}: choose whether to transfer (--transfer-to) or end (--end) them",
+        list = names.join(", ")
+    )))
+}
+
+/// Finds the owner who takes over from `leaver`.
+pub(super) async fn successor(cx: Call<'_>, address: &str, leaver: AccountId) -> Result<AccountId, OpsError> {
+    let account = cx.account(address).await?.account;
+    let role = cx.storage.administrators().role(account.id).await?;
+    if account.id == leaver || account.is_locked(cx.now()) || role != Some(storage::Role::Owner) {
+        return Err(OpsError::Refused(text!(
+            "the successor must be another owner whose account is not locked"
+        )));
+    }
+    Ok(account.id)
+}
+
+/// A sentence that names the API tokens that outlast a password change, if there are any.
+pub(crate) fn token_reminder(names: &[String]) -> Option<Text> {
+    if names.is_empty() {
+        return None;
+    }
+    Some(text!(
+        "These API tokens remain valid after the password change: {list}.",
+        list = names.join(", ")
+    ))
+}
+
+impl Call<'_> {
+    /// The authority of the actor, which the grants that this operation creates end with.
+    pub(crate) async fn parent(self) -> Result<Parent, OpsError> {
+        let (jid, token) = match self.actor {
+            Actor::Local { .. } => return Ok(Parent::SERVER),
+            Actor::Account { jid, .. } => (jid, None),
+            Actor::Token { jid, name, .. } => (jid, Some(name.clone())),
+        };
+        let role = match self.actor.role() {
+            role @ (Role::Owner | Role::Host(_) | Role::ReadOnly) => Some(stored_role(self, role).await?),
+            Role::GroupAdmin | Role::User | Role::Program { .. } => None,
+        };
+        let account = account_id(&self.storage, jid.bare_str()).await?;
+        Ok(Parent {
+            account: Some(account),
+            role,
+            token,
+        })
+    }
+}
+
+impl Services {
+    /// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who has this console login.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn log_out_everywhere(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
+        self.logins.log_out_everywhere(actor, token).await?;
+        if let Actor::Account { jid, .. } = actor {
+            let account = account_id(&self.storage, jid.bare_str()).await?;
+            self.sessions.access_changed(jid, account).await;
+        }
+        Ok(())
+    }
+
+    /// Names of the account's unexpired API tokens.
+    pub(crate) async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
+        let mut tokens = self.storage.api_tokens().list().await?;
+        tokens.retain(|token| {
+            !token.has_expired && account.local() == Some(token.localpart.as_str()) && account.domain() == token.domain
+        });
+        Ok(tokens.into_iter().map(|token| token.name).collect())
+    }
+}

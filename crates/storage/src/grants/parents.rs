@@ -1,0 +1,135 @@
+//! Grants that an account creates for others. They end with the role or API token that authorised them.
+
+use jiff::Timestamp;
+
+use super::revoke::Rows;
+use super::{GrantKind, Holders};
+use crate::accounts::select;
+use crate::administrators::ROLE_OF;
+use crate::db::{Sql, Transaction, args};
+use crate::{Account, AccountId, Administrators, Role, StorageError};
+
+/// The authority under which a link, API token or integration is created.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Parent {
+    /// The creator; `None` for the server itself and its command line, whose authority never ends.
+    pub account: Option<AccountId>,
+    /// The role that the creator acts with, if any.
+    pub role: Option<Role>,
+    /// Name of the API token that the creator uses, if any.
+    pub token: Option<String>,
+}
+
+/// Something that an administrator has set up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChildGrant {
+    /// Its kind.
+    pub kind: GrantKind,
+    /// Its name, or the ID of a link.
+    pub name: String,
+}
+
+impl Parent {
+    /// The server itself, or its command line.
+    pub const SERVER: Self = Self {
+        account: None,
+        role: None,
+        token: None,
+    };
+
+    /// Value of the `parent_account` column.
+    pub(crate) fn account_column(&self) -> Option<i64> {
+        self.account.map(AccountId::get)
+    }
+}
+
+impl GrantKind {
+    /// Whether another owner can take it over. API tokens and password links would let their creator back in.
+    #[must_use]
+    pub fn is_transferable(self) -> bool {
+        matches!(self, Self::Invitation | Self::Webhook | Self::Hook | Self::RoomWebhook)
+    }
+}
+
+impl Administrators {
+    /// Lists an account's API tokens, and the valid links and the integrations that it has created.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn child_grants(&self, account: AccountId) -> Result<Vec<ChildGrant>, StorageError> {
+        use GrantKind::*;
+
+        let mut grants = Vec::new();
+        for &kind in GrantKind::ALL {
+            let Some(rows) = Rows::of(kind, Holders::Account(account)) else {
+                continue;
+            };
+            match kind {
+                ApiToken | ScopedToken | Webhook | Hook | RoomWebhook => {
+                    for row in self.db.rows(rows.select("name"), &rows.values).await? {
+                        grants.push(ChildGrant {
+                            kind,
+                            name: row.text(0)?,
+                        });
+                    }
+                }
+                IssuedPasswordLink | Invitation => {
+                    let rows = rows.and("uses > 0 AND expires_at > ?", args![self.clock.now()]);
+                    for row in self.db.rows(rows.select("id"), &rows.values).await? {
+                        grants.push(ChildGrant {
+                            kind,
+                            name: row.int(0)?.to_string(),
+                        });
+                    }
+                }
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
+                | WebChatLogin | PortalCookie | ConsoleCookie | Role | PasswordLink => {}
+            }
+        }
+        Ok(grants)
+    }
+}
+
+impl Transaction {
+    /// Fails with [`StorageError::Conflict`] if the parent was revoked after the request was authorised. Otherwise a
+    /// later revocation waits for this transaction, and so sees the new grant.
+    #[crate::boxed]
+    pub(crate) async fn hold_parent(&mut self, parent: &Parent, now: Timestamp) -> Result<(), StorageError> {
+        const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
+        const TOKEN: &str = "SELECT name FROM api_tokens WHERE name = ? AND account_id = ?";
+        let Some(id) = parent.account else { return Ok(()) };
+
+        let row = self.row(LOCK, args![id]).await?;
+        let account = row.as_ref().map(Account::read).transpose()?;
+        let mut is_valid = account.is_some_and(|account| !account.is_locked(now) && account.link.left_at.is_none());
+        if parent.role.is_some() {
+            let role = self.role_of(id).await?;
+            is_valid &= role == Some(Role::Owner) || role == parent.role;
+        }
+        if let Some(token) = parent.token.as_deref() {
+            is_valid &= self.row(TOKEN, args![token, id]).await?.is_some();
+        }
+        is_valid
+            .then_some(())
+            .ok_or_else(|| StorageError::gone("the authorising access has been revoked"))
+    }
+
+    pub(crate) async fn role_of(&mut self, account: AccountId) -> Result<Option<Role>, StorageError> {
+        let row = self.row(ROLE_OF, args![account]).await?;
+        row.map(|row| Role::read(&row, 0)).transpose()
+    }
+
+    /// Makes `to` the parent of the transferable grants that `from` has created. Disabled ones stay disabled.
+    pub(crate) async fn transfer_grants(&mut self, from: AccountId, to: AccountId) -> Result<(), StorageError> {
+        for &kind in GrantKind::ALL {
+            if kind.is_transferable()
+                && let Some(rows) = Rows::of(kind, Holders::Account(from))
+            {
+                self.update_grants(&rows, "parent_account = ?, parent_token = NULL", args![to])
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}

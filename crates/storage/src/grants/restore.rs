@@ -1,0 +1,86 @@
+//! Carries locks and deletions across a restore that replaces the whole database.
+
+use super::RevocationEvent;
+use crate::db::{Db, Row, args};
+use crate::{Lock, StorageError};
+
+/// The oldest schema in which [`Leavers::read`] finds all its columns.
+const OLDEST_SCHEMA: i64 = 14;
+
+/// Accounts that are locked, deleted or dropped by their backend in the database that a restore replaces.
+pub(crate) struct Leavers(Vec<Leaver>);
+
+struct Leaver {
+    domain: String,
+    localpart: String,
+    /// Expiry of a temporary lock, in microseconds since 1970.
+    until: Option<i64>,
+    /// An account that was created after this time is a namesake.
+    deleted_at: Option<i64>,
+}
+
+impl Lock {
+    /// The lock of an account that a backup brings back after it lost its access.
+    #[must_use]
+    pub fn after_restore() -> Self {
+        Self {
+            reason: Some("restored from a backup".to_owned()),
+            until: None,
+        }
+    }
+}
+
+impl Leavers {
+    pub(crate) async fn read(db: &Db, schema: i64, now: i64) -> Result<Self, StorageError> {
+        const LEAVERS: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
+             NULL FROM accounts a JOIN hosts h ON h.id = a.host_id \
+             WHERE a.left_source_at IS NOT NULL OR (a.locked = 1 AND (a.locked_until IS NULL OR a.locked_until > ?)) \
+             UNION ALL SELECT h.domain, d.localpart, NULL, d.deleted_at \
+             FROM deleted_accounts d JOIN hosts h ON h.id = d.host_id \
+             WHERE NOT EXISTS (SELECT 1 FROM accounts a WHERE a.host_id = d.host_id AND a.localpart = d.localpart \
+             AND a.created_at <= d.deleted_at)";
+        if schema < OLDEST_SCHEMA {
+            return Ok(Self(Vec::new()));
+        }
+        let rows = db.rows(LEAVERS, args![now]).await?;
+        rows.iter().map(Leaver::read).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Locks those of them that the backup would let in.
+    pub(crate) async fn lock(self, db: &Db) -> Result<(), StorageError> {
+        const FIND: &str = "SELECT a.id FROM accounts a JOIN hosts h ON h.id = a.host_id \
+             WHERE h.domain = ? AND a.localpart = ? AND a.left_source_at IS NULL \
+             AND (a.locked = 0 OR a.locked_until < ?) AND a.created_at <= ?";
+        const LOCK: &str = "UPDATE accounts SET locked = 1, lock_reason = ?, locked_until = ? WHERE id = ?";
+        let reason = Lock::after_restore().reason;
+        let mut tx = db.begin().await?;
+        for Leaver {
+            domain,
+            localpart,
+            until,
+            deleted_at,
+        } in self.0
+        {
+            let end = until.unwrap_or(i64::MAX);
+            let values = args![domain.as_str(), localpart.as_str(), end, deleted_at.unwrap_or(i64::MAX)];
+            let Some(row) = tx.row(FIND, values).await? else {
+                continue;
+            };
+            let account = row.account(0)?;
+            tx.execute(LOCK, args![reason.as_deref(), until, account]).await?;
+            tx.revoke(account, RevocationEvent::Locked).await?;
+        }
+        tx.commit().await
+    }
+}
+
+impl Leaver {
+    fn read(row: &Row) -> Result<Self, StorageError> {
+        Ok(Self {
+            domain: row.text(0)?,
+            localpart: row.text(1)?,
+            until: row.maybe_int(2)?,
+            deleted_at: row.maybe_int(3)?,
+        })
+    }
+}

@@ -1,0 +1,290 @@
+//! Applies the revocation policy to the tables that hold grants.
+
+use super::{GrantKind, GrantOutcome, RevocationEvent};
+use crate::db::{Sql, Transaction, Value, args};
+use crate::{AccountId, Accounts, Changed, Device, HostId, PushDevice, StorageError};
+
+/// The accounts that an event happens to.
+#[derive(Clone, Copy)]
+pub(crate) enum Holders<'a> {
+    Account(AccountId),
+    Host(HostId),
+    /// The accounts of the named authentication backend.
+    Backend(HostId, &'a str),
+}
+
+/// Narrows an event to some of the holders' grants. Kinds that an extent does not apply to are revoked in full.
+#[derive(Clone, Copy)]
+pub(crate) enum Extent<'a> {
+    All,
+    /// Spares this device's push registrations.
+    ExceptPushOf(PushDevice<'a>),
+    /// Spares the role itself.
+    ExceptRole,
+    /// Spares what an administrator of this host could create.
+    BeyondHost(HostId),
+    Device(&'a Device),
+    /// Spares the device passwords of other SSO providers.
+    Provider(&'a str),
+    /// The named API token and its direct children.
+    Token(&'a str),
+}
+
+/// A set of rows: `table WHERE condition`, with the condition's parameters.
+pub(super) struct Rows<'a> {
+    pub(super) table: &'static str,
+    pub(super) condition: String,
+    pub(super) values: Vec<Value<'a>>,
+}
+
+impl Accounts {
+    /// Applies [`RevocationEvent::LoggedOutEverywhere`].
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn log_out_everywhere(&self, account: AccountId) -> Result<(), StorageError> {
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            tx.revoke(account, RevocationEvent::LoggedOutEverywhere).await?;
+            tx.commit().await
+        };
+        self.logins.changing(Some(account), change).await
+    }
+}
+
+impl Transaction {
+    /// Applies an event to all of an account's grants. If it affects logins, run it within `LoginCache::changing`.
+    pub(crate) async fn revoke(&mut self, account: AccountId, event: RevocationEvent) -> Result<(), StorageError> {
+        self.revoke_within(Holders::Account(account), event, Extent::All).await
+    }
+
+    /// The general form of [`Self::revoke`].
+    pub(crate) async fn revoke_within(
+        &mut self,
+        holders: Holders<'_>,
+        event: RevocationEvent,
+        extent: Extent<'_>,
+    ) -> Result<(), StorageError> {
+        if let Holders::Account(account) = holders {
+            self.lock_credentials(account).await?;
+        }
+        if GrantKind::Session.after(event) == GrantOutcome::End {
+            self.end_sessions(holders, event, extent).await?;
+        }
+
+        for &kind in GrantKind::ALL {
+            let Some(rows) = Rows::of(kind, holders) else { continue };
+            let rows = rows.within(kind, extent);
+            match kind.after(event) {
+                GrantOutcome::End => self.end_grants(kind, &rows).await?,
+                GrantOutcome::Disable => self.update_grants(&rows, "is_disabled = 1", args![]).await?,
+                // Every lookup of a suspended grant reads the state that suspends it.
+                GrantOutcome::Suspend | GrantOutcome::Keep => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Invalidates earlier logins, which ends their bound, unbound and detached streams alike.
+    async fn end_sessions(
+        &mut self,
+        holders: Holders<'_>,
+        event: RevocationEvent,
+        extent: Extent<'_>,
+    ) -> Result<(), StorageError> {
+        const NEXT_VERSION: &str =
+            "credentials_version = CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1";
+        // Nodes check these states directly, and the password remains valid for afterwards.
+        let is_reversible = matches!(event, RevocationEvent::Locked | RevocationEvent::HostDisabled);
+        if let (Holders::Account(account), Extent::Device(device)) = (holders, extent) {
+            self.record_revocation(account, device).await?;
+        } else if !is_reversible {
+            let floor = self.version_floor();
+            self.update_grants(&holders.accounts(), NEXT_VERSION, args![floor, floor])
+                .await?;
+        }
+
+        match holders {
+            Holders::Account(account) => {
+                self.journal(Changed::Access(account)).await?;
+                // The profile includes the push registrations.
+                self.journal(Changed::Profile(account)).await
+            }
+            Holders::Backend(..) => self.journal(Changed::Everything).await,
+            // Nodes poll the list of hosts, and close the sessions of those that they no longer serve.
+            Holders::Host(_) => Ok(()),
+        }
+    }
+
+    async fn end_grants(&mut self, kind: GrantKind, rows: &Rows<'_>) -> Result<(), StorageError> {
+        let Rows {
+            table,
+            condition,
+            values,
+        } = rows;
+        let mut targets = Vec::new();
+        if kind == GrantKind::ConsoleCookie {
+            targets.push(format!("console_pending_logins WHERE {condition}"));
+        }
+        if matches!(kind, GrantKind::DevicePassword | GrantKind::WebChatLogin) {
+            for device in self
+                .rows(rows.select("account_id, client, password_expires_at"), values)
+                .await?
+            {
+                const PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client = ?";
+                // A web chat password expires with the portal login that it derives from, which could renew it.
+                const BROWSER: &str = "DELETE FROM user_sessions WHERE account_id = ? AND expires_at = ?";
+                let account = device.account(0)?;
+                let client = device.text(1)?;
+                let expires_at = device.maybe_int(2)?;
+                self.execute(PUSH, args![account, client.as_str()]).await?;
+                self.execute(BROWSER, args![account, expires_at]).await?;
+            }
+        }
+        targets.push(format!("{table} WHERE {condition}"));
+
+        for target in targets {
+            let delete = Sql::assembled(format!("DELETE FROM {target}"));
+            self.execute(delete, values).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs `UPDATE … SET assignments`, and makes all nodes reload the integrations that it changes.
+    pub(super) async fn update_grants(
+        &mut self,
+        rows: &Rows<'_>,
+        assignments: &str,
+        values: &[Value<'_>],
+    ) -> Result<(), StorageError> {
+        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        let mut version = "";
+        if rows.table == "integrations" {
+            if self.row(rows.select("name"), &rows.values).await?.is_none() {
+                return Ok(());
+            }
+            self.execute(COUNT, args![]).await?;
+            version = ", version = (SELECT c.value FROM counters c WHERE c.name = 'properties')";
+        }
+
+        let update = format!(
+            "UPDATE {} SET {assignments}{version} WHERE {}",
+            rows.table, rows.condition
+        );
+        let values = [values, rows.values.as_slice()].concat();
+        self.execute(Sql::assembled(update), &values).await.map(drop)
+    }
+}
+
+impl<'a> Holders<'a> {
+    fn accounts(self) -> Rows<'a> {
+        let (condition, values) = match self {
+            Self::Account(account) => ("id = ?", args![account].to_vec()),
+            Self::Host(host) => ("host_id = ?", args![host.get()].to_vec()),
+            Self::Backend(host, name) => (
+                "host_id = ? AND in_directory = 1 AND source_name = ?",
+                args![host.get(), name].to_vec(),
+            ),
+        };
+        Rows {
+            table: "accounts",
+            condition: condition.to_owned(),
+            values,
+        }
+    }
+
+    /// The rows of `table` whose `column` refers to one of these accounts.
+    fn rows(self, table: &'static str, column: &str) -> Rows<'a> {
+        let accounts = self.accounts();
+        let condition = match self {
+            Self::Account(_) => format!("{column} = ?"),
+            Self::Host(_) | Self::Backend(..) => {
+                format!("{column} IN (SELECT id FROM accounts WHERE {})", accounts.condition)
+            }
+        };
+        Rows {
+            table,
+            condition,
+            values: accounts.values,
+        }
+    }
+}
+
+impl<'a> Rows<'a> {
+    /// Where the holders' grants of this kind are stored; `None` for streams, which live in the nodes' memory.
+    pub(super) fn of(kind: GrantKind, holders: Holders<'a>) -> Option<Self> {
+        let held = |table| holders.rows(table, "account_id");
+        let created = |table| holders.rows(table, "parent_account");
+        Some(match kind {
+            GrantKind::Session | GrantKind::UnboundStream | GrantKind::DetachedSession => return None,
+            GrantKind::PushRegistration => held("push_services"),
+            GrantKind::FastToken => held("tokens"),
+            GrantKind::DevicePassword => {
+                held("devices").and("password_hash IS NOT NULL AND password_expires_at IS NULL", &[])
+            }
+            GrantKind::WebChatLogin => held("devices").and("password_expires_at IS NOT NULL", &[]),
+            GrantKind::PortalCookie => held("user_sessions"),
+            GrantKind::ConsoleCookie => held("console_sessions"),
+            GrantKind::Role => held("administrators"),
+            GrantKind::ApiToken => held("api_tokens").and("name NOT IN (SELECT token_name FROM api_token_scopes)", &[]),
+            GrantKind::ScopedToken => held("api_tokens").and("name IN (SELECT token_name FROM api_token_scopes)", &[]),
+            GrantKind::PasswordLink => held("invitations").and("purpose = 'password'", &[]),
+            GrantKind::IssuedPasswordLink => created("invitations").and("purpose = 'password'", &[]),
+            GrantKind::Invitation => created("invitations").and("purpose = 'account'", &[]),
+            GrantKind::Webhook => created("integrations").and("kind = 'webhook'", &[]),
+            GrantKind::Hook => created("integrations").and("kind = 'hook'", &[]),
+            GrantKind::RoomWebhook => created("room_webhooks"),
+        })
+    }
+
+    fn within(self, kind: GrantKind, extent: Extent<'a>) -> Self {
+        use GrantKind::*;
+
+        match (extent, kind) {
+            (Extent::ExceptPushOf(device), PushRegistration) => {
+                self.and("resource <> ? OR client <> ?", args![device.resource, device.client])
+            }
+            (Extent::ExceptRole, Role) => self.and("1 = 0", &[]),
+            (Extent::BeyondHost(host), IssuedPasswordLink) => self.and(
+                "host_id <> ? OR account_id IN (SELECT d.account_id FROM administrators d)",
+                args![host.get()],
+            ),
+            (Extent::BeyondHost(host), Invitation) => self.and("host_id <> ?", args![host.get()]),
+            (Extent::BeyondHost(host), Webhook | Hook) => {
+                self.and("is_of_owner = 1 OR host_id IS NULL OR host_id <> ?", args![host.get()])
+            }
+            (Extent::BeyondHost(host), RoomWebhook) => self.and(
+                "room_id NOT IN (SELECT id FROM rooms WHERE host_id = ?)",
+                args![host.get()],
+            ),
+            // Clients without an ID differ only in their resources.
+            (Extent::Device(device), PushRegistration) => self.and(
+                "resource = ? OR (client = ? AND client <> '')",
+                args![device.resource.as_str(), device.client.as_str()],
+            ),
+            (Extent::Device(device), FastToken | DevicePassword | WebChatLogin) => {
+                self.and("client = ?", args![device.client.as_str()])
+            }
+            (Extent::Provider(name), DevicePassword) => self.and("password_source IN (?, '')", args![name]),
+            (Extent::Token(name), ApiToken | ScopedToken) => self.and("name = ?", args![name]),
+            (Extent::Token(name), IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook) => {
+                self.and("parent_token = ?", args![name])
+            }
+            _ => self,
+        }
+    }
+
+    pub(super) fn and(mut self, condition: &'static str, values: &[Value<'a>]) -> Self {
+        self.condition = format!("{} AND ({condition})", self.condition);
+        self.values.extend_from_slice(values);
+        self
+    }
+
+    pub(super) fn select(&self, columns: &'static str) -> Sql {
+        Sql::assembled(format!(
+            "SELECT {columns} FROM {} WHERE {} ORDER BY 1",
+            self.table, self.condition
+        ))
+    }
+}

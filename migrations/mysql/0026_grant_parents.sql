@@ -1,0 +1,99 @@
+-- parent_account, parent_token: the account and the API token that created the row; NULL for the command line. They have
+-- no foreign keys, because the revocation policy decides what happens to the row.
+-- is_disabled: 1 if the parent's access has ended.
+SET @add_parent = (
+    SELECT IF(COUNT(*) = 0, CONCAT(
+        'ALTER TABLE api_tokens ',
+        'ADD COLUMN parent_token varbinary(64)'
+    ), 'DO 0')
+    FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'api_tokens' AND column_name = 'parent_token'
+);
+PREPARE add_parent FROM @add_parent;
+EXECUTE add_parent;
+DEALLOCATE PREPARE add_parent;
+
+SET @add_parent = (
+    SELECT IF(COUNT(*) = 0, CONCAT(
+        'ALTER TABLE invitations ',
+        'ADD COLUMN parent_account bigint, ',
+        'ADD COLUMN parent_token varbinary(64), ',
+        'ADD KEY invitations_by_parent (parent_account)'
+    ), 'DO 0')
+    FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'invitations' AND column_name = 'parent_token'
+);
+PREPARE add_parent FROM @add_parent;
+EXECUTE add_parent;
+DEALLOCATE PREPARE add_parent;
+
+SET @add_parent = (
+    SELECT IF(COUNT(*) = 0, CONCAT(
+        'ALTER TABLE integrations ',
+        'ADD COLUMN parent_account bigint, ',
+        'ADD COLUMN parent_token varbinary(64), ',
+        'ADD COLUMN is_disabled bigint NOT NULL DEFAULT 0'
+    ), 'DO 0')
+    FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'integrations' AND column_name = 'parent_token'
+);
+PREPARE add_parent FROM @add_parent;
+EXECUTE add_parent;
+DEALLOCATE PREPARE add_parent;
+
+SET @add_parent = (
+    SELECT IF(COUNT(*) = 0, CONCAT(
+        'ALTER TABLE room_webhooks ',
+        'ADD COLUMN parent_account bigint, ',
+        'ADD COLUMN parent_token varbinary(64), ',
+        'ADD COLUMN is_disabled bigint NOT NULL DEFAULT 0, ',
+        'ADD KEY room_webhooks_by_parent (parent_account)'
+    ), 'DO 0')
+    FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'room_webhooks' AND column_name = 'parent_token'
+);
+PREPARE add_parent FROM @add_parent;
+EXECUTE add_parent;
+DEALLOCATE PREPARE add_parent;
+
+-- Backfill
+-- Earlier versions recorded the creator only as text: "JID", "token NAME of JID" or "local:USER".
+UPDATE invitations SET parent_account = (
+    SELECT a.id FROM administrators d JOIN accounts a ON a.id = d.account_id JOIN hosts h ON h.id = a.host_id
+    WHERE CONCAT(' ', a.localpart, '@', h.domain) = RIGHT(CONCAT(' ', invitations.made_by), LENGTH(a.localpart) + LENGTH(h.domain) + 2)
+), parent_token = (
+    SELECT t.name FROM api_tokens t JOIN accounts a ON a.id = t.account_id JOIN hosts h ON h.id = a.host_id
+    WHERE invitations.made_by = CONCAT('token ', t.name, ' of ', a.localpart, '@', h.domain)
+);
+
+UPDATE integrations SET parent_account = (
+    SELECT a.id FROM administrators d JOIN accounts a ON a.id = d.account_id JOIN hosts h ON h.id = a.host_id
+    WHERE CONCAT(' ', a.localpart, '@', h.domain) = RIGHT(CONCAT(' ', (
+        SELECT l.actor FROM audit_log l WHERE l.action = CONCAT(integrations.kind, '.set') AND l.target = integrations.name
+        AND l.outcome = 'done' ORDER BY l.id DESC LIMIT 1
+    )), LENGTH(a.localpart) + LENGTH(h.domain) + 2)
+) WHERE kind IN ('webhook', 'hook');
+
+UPDATE room_webhooks SET parent_account = (
+    SELECT a.id FROM administrators d JOIN accounts a ON a.id = d.account_id JOIN hosts h ON h.id = a.host_id
+    WHERE CONCAT(' ', a.localpart, '@', h.domain) = RIGHT(CONCAT(' ', (
+        SELECT l.actor FROM audit_log l WHERE l.action = 'room.webhook.add' AND l.value_after = room_webhooks.name
+        AND l.done_at <= room_webhooks.created_at
+        AND l.outcome = 'done' ORDER BY l.id DESC LIMIT 1
+    )), LENGTH(a.localpart) + LENGTH(h.domain) + 2)
+);
+
+-- Apply the policy to administrators who have already lost their access. Hooks stay, so that the upgrade blocks no login.
+DELETE FROM invitations WHERE purpose = 'password' AND made_by NOT LIKE 'local:%'
+    AND (parent_account IS NULL OR (made_by LIKE 'token %' AND parent_token IS NULL));
+DELETE FROM invitations WHERE parent_account IN (
+    SELECT id FROM accounts WHERE left_source_at IS NOT NULL OR (locked = 1 AND locked_until IS NULL)
+);
+UPDATE integrations SET is_disabled = 1 WHERE kind = 'webhook' AND parent_account IN (
+    SELECT id FROM accounts WHERE left_source_at IS NOT NULL OR (locked = 1 AND locked_until IS NULL)
+);
+UPDATE room_webhooks SET is_disabled = 1 WHERE parent_account IN (
+    SELECT id FROM accounts WHERE left_source_at IS NOT NULL OR (locked = 1 AND locked_until IS NULL)
+);
+DELETE FROM api_tokens WHERE account_id IN (SELECT id FROM accounts WHERE left_source_at IS NOT NULL);
+DELETE FROM administrators WHERE account_id IN (SELECT id FROM accounts WHERE left_source_at IS NOT NULL);
