@@ -31,6 +31,7 @@ mod failover;
 mod faults;
 mod flap;
 mod fleet;
+mod grants;
 mod guessing;
 mod haproxy;
 mod kill;

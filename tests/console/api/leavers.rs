@@ -43,7 +43,7 @@ fn links_end_with_their_creators_right() -> Result<()> {
         let _ = fixture.hearth(&["token", "revoke", "of-alice-owner"]);
         let alice = promote_alice(&fixture)?;
         let links = [
-            link(&alice.send("POST", "/accounts/owner@localhost/password-link", &[], "")),
+            link(&alice.send("POST", "/accounts/bob@localhost/password-link", &[], "")),
             link(&alice.post("/invitations", &json!({ "host": "localhost" }))),
         ];
         assert!(links.iter().all(|link| guest.get(link).status == 200));

@@ -1,0 +1,294 @@
+//! The revocation matrix: grant kind × event × the place where the event happens.
+//!
+//! Each event has its own owner, who holds every kind of grant at one node. One more owner is the control, to whom
+//! nothing happens. Events that have no command are committed by this process, which notifies no node.
+
+mod case;
+mod clients;
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use auth::{Authenticator, SystemRandom};
+use storage::{GrantKind, GrantOutcome, Options, RevocationEvent, SourceLink, Storage, SystemClock};
+use testkit::databases::{self, Kind};
+use tests::support::process::{Addresses, DOMAIN};
+use tokio::time::{Instant, sleep};
+
+use crate::{TIMEOUT, fleet::Fleet};
+use case::Case;
+
+/// The node at which the grants are used.
+const HOLDER: usize = 1;
+/// The host that gets disabled.
+const SECOND_HOST: &str = "second.test";
+/// An ordinary user, whose logins trigger the webhooks and hooks.
+const WITNESS: &str = "witness";
+
+/// Where the events happen, as seen from [`HOLDER`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    SameNode,
+    OtherNode,
+    OtherNodeDuringPause,
+    StoppedServer,
+}
+
+struct World {
+    fleet: Fleet,
+    addresses: Addresses,
+    storage: Storage,
+    authenticator: Authenticator,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_holds_on_the_same_node() -> Result<()> {
+    Box::pin(check(Place::SameNode, Kind::Mysql)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_holds_on_another_node() -> Result<()> {
+    Box::pin(check(Place::OtherNode, Kind::Postgres)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_holds_on_a_paused_node() -> Result<()> {
+    Box::pin(check(Place::OtherNodeDuringPause, Kind::Postgres)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_holds_for_commands_on_a_stopped_server() -> Result<()> {
+    Box::pin(check(Place::StoppedServer, Kind::Postgres)).await
+}
+
+/// Whether a grant must still work after an event. This is written independently of [`GrantKind::after`].
+fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
+    use RevocationEvent::*;
+
+    let column = match kind {
+        GrantKind::Session => 0,
+        GrantKind::UnboundStream => 1,
+        GrantKind::DetachedSession => 2,
+        GrantKind::PushRegistration => 3,
+        GrantKind::FastToken => 4,
+        GrantKind::DevicePassword => 5,
+        GrantKind::WebChatLogin => 6,
+        GrantKind::PortalCookie => 7,
+        GrantKind::ConsoleCookie => 8,
+        GrantKind::Role => 9,
+        GrantKind::ApiToken => 10,
+        GrantKind::ScopedToken => 11,
+        GrantKind::PasswordLink => 12,
+        GrantKind::IssuedPasswordLink => 13,
+        GrantKind::Invitation => 14,
+        GrantKind::Webhook => 15,
+        GrantKind::Hook => 16,
+        GrantKind::RoomWebhook => 17,
+    };
+    let Some(event) = event else { return true };
+    // `+` survives. The groups are streams, devices, cookies, role and tokens, links, and integrations.
+    #[rustfmt::skip]
+    let row = match event {
+        PasswordChanged        => "--- ---- -- +++ -++ +++",
+        BackendPasswordChanged => "--- ---- -- +++ -++ +++",
+        BackendEntryChanged    => "+++ +-++ -- +++ -++ +++",
+        BackendChanged         => "--- ---- -- +++ -++ +++",
+        BackendRemoved         => "--- ---- -- +++ -++ +++",
+        DroppedByBackend       => "--- ---- -- --- --- ---",
+        IdentityReplaced       => "--- ---- -- --- --- ---",
+        SignOnEnded            => "--- ++-- -- +++ +++ +++",
+        DeviceLoggedOut        => "--- ---- ++ +++ +++ +++",
+        LoggedOutEverywhere    => "--- +++- -- +++ +++ +++",
+        SecondFactorReset      => "+++ ++++ +- +++ +++ +++",
+        RoleGranted            => "+++ ++++ ++ +++ -++ +++",
+        RoleReduced            => "+++ ++++ ++ ++- --- ---",
+        RoleRevoked            => "+++ ++++ +- --- +-- ---",
+        TokenRevoked           => "+++ ++++ ++ +-- +-- ---",
+        Locked                 => "--- ---- -- +-- --- ---",
+        Deleted                => "--- ---- -- --- --- ---",
+        HostDisabled           => "--- +--- -- +++ -++ +++",
+    };
+    row.replace(' ', "").as_bytes()[column] == b'+'
+}
+
+async fn check(place: Place, kind: Kind) -> Result<()> {
+    let size = match place {
+        Place::SameNode => 1,
+        Place::OtherNode | Place::StoppedServer => 2,
+        Place::OtherNodeDuringPause => 3,
+    };
+    let writer = size;
+    let database = databases::fresh(kind).await?;
+    let mut world = Box::pin(World::start(database.url(), size)).await?;
+    let mut cases = Vec::new();
+    for event in std::iter::once(None).chain(RevocationEvent::ALL.iter().copied().map(Some)) {
+        let case = Box::pin(Case::prepare(&world, event)).await;
+        cases.push(case.with_context(|| format!("preparing {event:?}"))?);
+    }
+    let broken = world.wrong_cells(&mut cases, false).await?;
+    ensure!(broken.is_empty(), "before the events:\n{}", broken.join("\n"));
+
+    match place {
+        Place::SameNode | Place::OtherNode => {}
+        Place::OtherNodeDuringPause => {
+            world.fleet.pause(HOLDER)?;
+            world.fleet.wait_members(size - 1, TIMEOUT).await?;
+        }
+        Place::StoppedServer => {
+            world.fleet.drain(writer, writer)?;
+            world.fleet.wait_members(size - 1, TIMEOUT).await?;
+        }
+    }
+    for case in &cases {
+        let caused = world.cause(case, writer).await;
+        caused.with_context(|| format!("causing {:?}", case.event))?;
+    }
+    if place == Place::OtherNodeDuringPause {
+        world.fleet.resume(HOLDER)?;
+        world.fleet.wait_members(size, TIMEOUT).await?;
+    }
+
+    let mut wrong = world.wrong_cells(&mut cases, true).await?;
+    for &event in RevocationEvent::ALL {
+        for &kind in GrantKind::ALL {
+            if survives(kind, Some(event)) != (kind.after(event) == GrantOutcome::Keep) {
+                wrong.push(format!("{event:?} × {kind:?}: the policy says {:?}", kind.after(event)));
+            }
+        }
+    }
+    ensure!(wrong.is_empty(), "after the events:\n{}", wrong.join("\n"));
+    world.fleet.finish()
+}
+
+impl World {
+    async fn start(url: &str, size: usize) -> Result<Self> {
+        let storage = Storage::open(&Options::new(url)).await?;
+        storage.hosts().seed(&[DOMAIN, SECOND_HOST]).await?;
+        let settings = auth::Settings {
+            iterations: 4096,
+            ..auth::Settings::default()
+        };
+        let authenticator = Authenticator::new(
+            storage.clone(),
+            settings,
+            None,
+            Arc::new(SystemClock),
+            Arc::new(SystemRandom),
+        )
+        .await?;
+
+        let mut fleet = Fleet::prepare_on(url, size)?;
+        // However slow the machine is, no timeout must be what ends a stream.
+        fleet.set(HOLDER, "HEARTH_PROPERTIES__C2S__NEGOTIATION_SECS", "300")?;
+        // Every probe of a revoked credential is a failed login from this machine.
+        fleet.set(HOLDER, "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_ADDRESS", "1000")?;
+        fleet.start_all()?;
+        fleet.run(HOLDER, &["property", "set", "cluster.fence_grace_secs", "60"])?;
+        fleet.add_accounts(&[WITNESS])?;
+        if size > 1 {
+            fleet.form_cluster(&[]).await?;
+        }
+        fleet.run(HOLDER, &["feed", "set", "rooms", "--types", "room.destroyed"])?;
+        Ok(Self {
+            addresses: fleet.server(HOLDER)?.addresses(),
+            fleet,
+            storage,
+            authenticator,
+        })
+    }
+
+    async fn cause(&self, case: &Case, writer: usize) -> Result<()> {
+        use RevocationEvent::*;
+
+        let Some(event) = case.event else { return Ok(()) };
+        let run = |arguments: &[&str]| self.fleet.run(writer, arguments).map(drop);
+        let accounts = self.storage.accounts();
+        let jid = case.jid.as_str();
+        let name = case.account.localpart.as_str();
+        let id = case.account.id;
+        let link = &case.account.link;
+        match event {
+            PasswordChanged => {
+                let command = ["account", "password", "--password-stdin", jid];
+                self.fleet
+                    .run_with_input(writer, &command, "a rose by any other name\n")?;
+            }
+            BackendPasswordChanged | BackendEntryChanged | IdentityReplaced => {
+                ensure!(accounts.relink(id, link, link, Some(event)).await?);
+            }
+            BackendChanged => ensure!(accounts.relink(id, link, &SourceLink::default(), None).await?),
+            BackendRemoved => _ = accounts.end_access_by_source(case.account.host, name).await?,
+            DroppedByBackend => {
+                let left = SourceLink {
+                    left_at: Some(self.storage.now()),
+                    ..link.clone()
+                };
+                ensure!(accounts.relink(id, link, &left, None).await?);
+            }
+            SignOnEnded => accounts.end_sign_on(id, name).await?,
+            DeviceLoggedOut => {
+                for device in self.storage.devices().list(id).await? {
+                    run(&["account", "device", "revoke", jid, &device.id.get().to_string()])?;
+                }
+            }
+            LoggedOutEverywhere => accounts.log_out_everywhere(id).await?,
+            SecondFactorReset => self.storage.console_sessions().remove_all(id).await?,
+            RoleGranted => run(&["admin", "grant", jid, "--role", "owner"])?,
+            RoleReduced => run(&["admin", "grant", jid, "--role", "host", "--host", SECOND_HOST])?,
+            RoleRevoked => run(&["admin", "revoke", jid, "--end"])?,
+            TokenRevoked => run(&["token", "revoke", name])?,
+            Locked => run(&["account", "lock", jid])?,
+            Deleted => run(&["account", "delete", "--yes", jid])?,
+            HostDisabled => run(&["host", "disable", SECOND_HOST])?,
+        }
+        Ok(())
+    }
+
+    /// Waits until the node has caught up, then tries every grant and describes each cell that is not as expected.
+    async fn wrong_cells(&self, cases: &mut [Case], is_after: bool) -> Result<Vec<String>> {
+        /// Grants that follow the database with a delay, and that can be observed without side effects.
+        const DELAYED: [GrantKind; 4] = [
+            GrantKind::Session,
+            GrantKind::DetachedSession,
+            GrantKind::Webhook,
+            GrantKind::Hook,
+        ];
+        let deadline = Instant::now() + TIMEOUT;
+        let mut patience = Duration::from_millis(250);
+        loop {
+            let round = format!("round-{is_after}-{}-end", patience.as_millis());
+            for case in cases.iter_mut() {
+                case.start_round(&round);
+            }
+            crate::person::Person::go_online(self.addresses.c2s_tls, WITNESS, &round).await?;
+            sleep(patience).await;
+            if self.probe(cases, &DELAYED, is_after).await?.is_empty() || Instant::now() > deadline {
+                return self.probe(cases, GrantKind::ALL, is_after).await;
+            }
+            patience *= 2;
+        }
+    }
+
+    async fn probe(&self, cases: &mut [Case], kinds: &[GrantKind], is_after: bool) -> Result<Vec<String>> {
+        // Other nodes adopt the hibernating sessions of a paused one, so this lists those of the whole cluster.
+        let mut sessions = Vec::new();
+        for node in self.fleet.active() {
+            sessions.extend(self.fleet.sessions(node)?);
+        }
+        let mut wrong = Vec::new();
+        for case in cases {
+            for &kind in kinds {
+                // A stream binds only once. Beforehand, the control is that its twins have become the two sessions.
+                if kind == GrantKind::UnboundStream && !is_after {
+                    continue;
+                }
+                let expected = !is_after || survives(kind, case.event);
+                match Box::pin(case.works(self, kind, &sessions)).await {
+                    Ok(works) if works == expected => {}
+                    found => wrong.push(format!("{:?} × {kind:?}: works = {found:?}", case.event)),
+                }
+            }
+        }
+        Ok(wrong)
+    }
+}
