@@ -3,6 +3,7 @@
 
 mod commands;
 mod rest;
+mod revocation;
 mod settings;
 
 use std::{os::unix::process::CommandExt as _, process::Command};
