@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use protocol::{Element, ns};
-use testkit::databases::{Durability, Kind, Server};
+use protocol::{Element, Jid, ns};
+use testkit::{
+    client::Connect,
+    databases::{Durability, Kind, Server},
+};
 use tests::support::monitoring::until_readiness;
 use tokio::task::block_in_place;
 
@@ -12,7 +15,7 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     net::Peer,
-    person::{Person, all_exchange_messages},
+    person::{PASSWORD, Person, all_exchange_messages},
     tokens,
 };
 
@@ -49,6 +52,39 @@ async fn a_server_that_has_lost_the_database_first_does_not_trust_its_memory() -
         let login = Person::log_in(fleet.address(server)?, "tybalt", "phone").await;
         ensure!(login.is_err(), "a locked account has logged in at n{server}");
     }
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() -> Result<()> {
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let mut fleet = Fleet::prepare_on(&database.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo"])?;
+    // The keys are weak once the server requires more iterations.
+    fleet.terminate(1)?;
+    fleet.set(1, "HEARTH_PROPERTIES__SASL__SCRAM_ITERATIONS", "4097")?;
+    fleet.restart(1)?;
+    fleet.enable(1)?;
+    fleet.wait_members(1, TIMEOUT).await?;
+    tokio::time::sleep(POLL_TIME).await;
+    fleet.go_online(1, "romeo").await?.leave().await?;
+    block_in_place(|| database.pause())?;
+    let _control = fleet.go_online_with_retries(1, "romeo").await?;
+
+    let romeo: Jid = "romeo@localhost".parse()?;
+    // The key upgrade runs in the background, so only a later login would notice it.
+    for round in 0..10 {
+        let login = Connect::DirectTls(fleet.address(1)?)
+            .log_in_plain(&romeo, PASSWORD)
+            .await;
+        ensure!(login.is_ok(), "PLAIN login {round} failed");
+    }
+    Person::log_in(fleet.address(1)?, "romeo", "laptop")
+        .await
+        .context("SCRAM after PLAIN")?;
+
+    block_in_place(|| database.resume())?;
     fleet.finish()
 }
 

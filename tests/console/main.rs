@@ -47,6 +47,7 @@
 mod abuse;
 mod accounts;
 mod acme;
+mod admission;
 mod api;
 mod audit;
 mod authority;

@@ -145,6 +145,33 @@ impl Chromium {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn login_rule_applies_to_single_sign_on_at_the_portal() -> Result<()> {
+    let organisation = Organisation::start().await?;
+    let server = &organisation.fleet.servers[0];
+    organisation
+        .sign_on(&mut web(server), "kim", "/chat")?
+        .redirects_to("/chat");
+
+    let rule = [
+        "rule",
+        "set",
+        "leave",
+        "--actions",
+        "login",
+        "--from",
+        "kim@localhost",
+        "--text",
+        "is on leave",
+    ];
+    server.home().hearth(&rule, "")?;
+
+    organisation
+        .sign_on(&mut web(server), "kim", "/chat")?
+        .says(422, "on leave");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them() -> Result<()> {
     let (organisation, browser) = (Organisation::start().await?, Chromium::start().await?);
     let (users, console) = (&organisation.users, console(&organisation.fleet.servers[1]));

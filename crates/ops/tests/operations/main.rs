@@ -14,6 +14,7 @@ mod components;
 mod console;
 mod devices;
 mod files;
+mod floods;
 mod groups;
 mod hosts;
 mod invitations;

@@ -7,6 +7,7 @@ mod fake_directory;
 mod fake_provider;
 mod fake_source;
 mod fake_web;
+mod floods;
 mod http;
 mod ldap;
 mod order;
