@@ -99,6 +99,15 @@ impl Authenticator {
 }
 
 impl Inner {
+    /// Key upgrades to run at this login. None during a database outage: the write would fail, after evicting the
+    /// account from the cache that serves its logins.
+    pub(crate) fn due_upgrades(&self, credentials: &Credentials) -> Vec<Upgrade> {
+        if self.storage.is_away() {
+            return Vec::new();
+        }
+        Upgrade::due(credentials, &self.settings.load())
+    }
+
     /// Derives keys. With `like`, they get the salts and iteration counts of those.
     pub(crate) async fn make_credentials(
         &self,
@@ -137,8 +146,7 @@ impl Exchange {
     /// Derives new keys in the background if the account's keys are missing or have too few iterations. The password
     /// must have been checked.
     pub(crate) fn upgrade_keys(&self, found: &FoundAccount, password: &str) {
-        let settings = self.inner.settings.load();
-        if Upgrade::due(&found.login.credentials, &settings).is_empty() {
+        if self.inner.due_upgrades(&found.login.credentials).is_empty() {
             return;
         }
         let (inner, account) = (self.inner.clone(), found.login.account);
@@ -148,6 +156,9 @@ impl Exchange {
             let Ok(credentials) = inner.make_credentials(&password, None).await else {
                 return;
             };
+            if inner.storage.is_away() {
+                return;
+            }
             // If the password was changed in the meantime, this changes nothing.
             let upgraded = inner
                 .storage

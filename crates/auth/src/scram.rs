@@ -9,7 +9,7 @@ use storage::{Credentials, DevicePassword, ScramKeys};
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::step::Proven;
-use crate::{Authenticated, Upgrade, random};
+use crate::{Authenticated, random};
 
 /// Random bytes in the server's part of the nonce: 144 bits, which are 24 characters.
 const NONCE_BYTES: usize = 18;
@@ -99,7 +99,7 @@ impl Exchange {
             (Err(failure), _) if failure != Failure::not_authorized() => return Err(failure),
             _ => return Err(self.fail(&lookup, self.guess_of_stream())),
         };
-        let upgrades = Upgrade::due(&found.login.credentials, &self.inner.settings.load());
+        let upgrades = self.inner.due_upgrades(&found.login.credentials);
         let proven = keys_for(hash, &found.login.credentials).map(|keys| Proven {
             hash,
             stored_key: keys.stored_key.clone(),
