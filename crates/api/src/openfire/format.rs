@@ -130,6 +130,11 @@ impl From<Refusal> for Failure {
                 "The secret key or the password is wrong, or the account needs a second factor. The property \
                  openfire_api.authentication says which of them to send.",
             ),
+            Refusal::Browser => (
+                StatusCode::FORBIDDEN,
+                "RequestNotAuthorised",
+                "Basic authentication is not accepted from browsers. Omit the Origin and Sec-Fetch-Site headers.",
+            ),
             Refusal::Blocked => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "RequestNotAuthorised",

@@ -21,8 +21,8 @@ use axum::{
     body::to_bytes,
     extract::{Request, State},
     http::{
-        Method, StatusCode,
-        header::{ACCEPT, AUTHORIZATION},
+        HeaderMap, Method, StatusCode,
+        header::{ACCEPT, AUTHORIZATION, ORIGIN},
     },
     response::{IntoResponse as _, Response},
 };
@@ -82,6 +82,9 @@ async fn answer(api: &Api, request: Request) -> Answer {
     if let ["system", kind @ ("liveness" | "readiness"), ..] = path[..] {
         return system::health(&api.services, kind).await;
     }
+    if is_basic_from_browser(&parts.headers) {
+        return Err(Refusal::Browser.into());
+    }
     let bytes = to_bytes(body, api.scope.body_bytes_max()).await;
     let raw = String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The body is too long."))?).into_owned();
     let is_user_service = path == ["userservice"];
@@ -116,6 +119,14 @@ async fn answer(api: &Api, request: Request) -> Answer {
         return Ok(Box::pin(user_service::answer(actor.map(|actor| call(actor, Value::Null)))).await);
     }
     route(&call(actor?, format::parse(&raw)?), &parts.method, &path).await
+}
+
+/// Browsers attach stored Basic credentials to any request (CSRF). Even a direct navigation is unsafe, because
+/// `/userservice` makes changes on `GET`.
+fn is_basic_from_browser(headers: &HeaderMap) -> bool {
+    let scheme = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().get(..6));
+    scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
+        && (headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site"))
 }
 
 async fn route(call: &Call, method: &Method, path: &[&str]) -> Answer {

@@ -87,6 +87,8 @@ pub enum Refusal {
     Off,
     /// The secret or the password is wrong or missing.
     Unauthorized,
+    /// A browser sent Basic credentials, possibly on behalf of another site.
+    Browser,
     /// The address has tried too often.
     Blocked,
     /// The database has failed.
