@@ -53,6 +53,14 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, &sentence(&error.to_string()));
             ([(RETRY_AFTER, BLOCKED_RETRY_SECS)], problem).into_response()
         }
+        Err(TokenError::Denied(denial)) => {
+            let status = if denial.is_temporary() {
+                StatusCode::TOO_MANY_REQUESTS
+            } else {
+                StatusCode::FORBIDDEN
+            };
+            Problem::new(status, &sentence(denial.to_string().trim_end_matches('.'))).into_response()
+        }
         Err(TokenError::Failed(error)) => Problem::from(error).into_response(),
     }
 }

@@ -48,7 +48,11 @@ fn rejection(api: &Api, request: &Request) -> Option<Problem> {
              or Forwarded, not both.",
         ));
     };
-    if !api.services.server.is_address_allowed(client) {
+    if !api
+        .services
+        .authenticator
+        .is_network_allowed(ops::EntryPoint::Rest, client)
+    {
         return Some(Problem::new(
             StatusCode::FORBIDDEN,
             "Your network may not use this API. To allow it, run on the server: hearth property set \

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    body::{Body, to_bytes},
-    extract::{Path, State},
+    body::to_bytes,
+    extract::{Path, Request, State},
     http::StatusCode,
     response::{IntoResponse, Response},
     routing::post,
@@ -17,7 +17,7 @@ use ops::{
 use serde_json::Value;
 use tokio_util::task::TaskTracker;
 
-use crate::{auth::run_change, problem::Problem};
+use crate::{auth::run_change, middleware, problem::Problem};
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
@@ -30,9 +30,12 @@ pub fn room_webhook_router(services: Arc<Services>, changes: &TaskTracker) -> Ro
 async fn handle(
     State((services, changes)): State<(Arc<Services>, TaskTracker)>,
     Path(secret): Path<String>,
-    body: Body,
+    request: Request,
 ) -> Response {
-    let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
+    let Some(client) = middleware::client(&request) else {
+        return Problem::new(StatusCode::FORBIDDEN, "The address of this client is unknown.").into_response();
+    };
+    let Ok(body) = to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
         return Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "The body is longer than 64 KiB, or incomplete.",
@@ -43,7 +46,11 @@ async fn handle(
         return Problem::new(StatusCode::BAD_REQUEST, r#"Send JSON with a text: {"text": "Hello"}"#).into_response();
     };
     let post = async move {
-        match services.call(&Actor::server(), PostToRoom { secret, text }).await {
+        let posted = match services.admit_room_webhook(&secret, client).await {
+            Ok(grant) => services.call(&Actor::server(), PostToRoom { grant, text }).await,
+            Err(error) => Err(error),
+        };
+        match posted {
             // Tools compare the body with Slack's.
             Ok(()) => "ok".into_response(),
             Err(OpsError::NoIntegration(_)) => {

@@ -62,7 +62,7 @@ impl Exchange {
         Ok((AccountLookup { name, target, found }, tokens.unwrap_or_default()))
     }
 
-    fn is_known_address(&self, target: Target) -> bool {
+    pub(crate) fn is_known_address(&self, target: Target) -> bool {
         let now = self.inner.clock.now_micros();
         self.inner
             .lockout

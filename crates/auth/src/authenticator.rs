@@ -1,20 +1,22 @@
 //! Entry point for logins: lists the mechanisms for a connection and starts each exchange.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use limits::Batcher;
+use limits::{Batcher, Budget, UNLIMITED};
 use parking_lot::RwLock;
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
 use storage::{AccountId, Clock, FailedLogin, Host, HostId, Storage, StorageError};
 use tokio::sync::Notify;
 
+use crate::admission::{self, AllowedNetworks, EntryPoint, on_behalf_of};
 use crate::exchange::Exchange;
 use crate::failure_report;
 use crate::fake_credentials::FakeCredentials;
+use crate::guess_limits::GuessSlots;
 use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
 use crate::refusal_time::RefusalTime;
@@ -46,6 +48,11 @@ pub(crate) struct Inner {
     pub(crate) token_pepper: Option<Arc<dyn TokenPepper>>,
     pub(crate) key_derivation: KeyDerivationPool,
     pub(crate) lockout: Lockout,
+    pub(crate) guess_slots: GuessSlots,
+    /// Requests between arrival and admission.
+    pub(crate) pending: Budget<(EntryPoint, IpAddr)>,
+    pub(crate) allowed_networks: ArcSwap<AllowedNetworks>,
+    disabled_hosts: RwLock<HashSet<String>>,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     pub(crate) sources: OnceLock<Arc<dyn Sources>>,
     pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
@@ -73,7 +80,7 @@ impl Authenticator {
         let secret = storage.secrets().get_or_create("auth.decoys", make_secret).await?;
         let token_secret = storage.secrets().get_or_create("auth.tokens", make_secret).await?;
         // Now, so that logins need no database for them later.
-        let hosts = host_ids(&storage.hosts().list().await?);
+        let hosts = storage.hosts().list().await?;
         let inner = Inner {
             storage,
             settings: ArcSwap::from_pointee(settings),
@@ -90,7 +97,11 @@ impl Authenticator {
             token_secret,
             token_pepper,
             key_derivation: KeyDerivationPool::new(),
-            hosts: RwLock::new(hosts),
+            guess_slots: GuessSlots::new(),
+            pending: Budget::new(&admission::PENDING, UNLIMITED, admission::PENDING_MAX),
+            allowed_networks: ArcSwap::default(),
+            disabled_hosts: RwLock::new(disabled_domains(&hosts)),
+            hosts: RwLock::new(host_ids(&hosts)),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -120,6 +131,7 @@ impl Authenticator {
     /// Replaces the cache of host ids. A host that was deleted and added again has a new id and other accounts.
     pub fn replace_hosts(&self, hosts: &[Host]) {
         *self.inner.hosts.write() = host_ids(hosts);
+        *self.inner.disabled_hosts.write() = disabled_domains(hosts);
     }
 
     /// Reads which iteration counts and salt lengths the accounts' keys have. Logins to accounts that do not exist
@@ -146,6 +158,12 @@ impl Authenticator {
     pub fn limited_sources(&self) -> Vec<LimitedSource> {
         let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
         self.inner.lockout.limited_sources(now, &settings)
+    }
+
+    /// An address (IPv6: the start of its /64) that has flooded this node with login attempts in the last 10 minutes.
+    #[must_use]
+    pub fn flooding_address(&self) -> Option<IpAddr> {
+        self.inner.lockout.flooding_address(self.inner.clock.now_micros())
     }
 
     /// Forgets the failed logins that this node has counted from an address (for IPv6: from its /64), or all. The shared
@@ -248,7 +266,8 @@ impl Authenticator {
             software: Some(page.to_owned()),
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection, Mechanism::Plain, Vec::new(), None);
-        exchange.plain(format!("\0{username}\0{password}").as_bytes()).await
+        let message = format!("\0{username}\0{password}");
+        on_behalf_of(address, exchange.plain(message.as_bytes())).await
     }
 
     /// Counts a wrong second-factor code after a correct password. It counts for the address like a wrong password, but
@@ -378,6 +397,10 @@ impl Inner {
         Mechanism::ALL.into_iter().filter(is_offered).collect()
     }
 
+    pub(crate) fn is_disabled(&self, domain: &str) -> bool {
+        self.disabled_hosts.read().contains(domain)
+    }
+
     /// The id of a host; `None` if this server does not serve the domain.
     pub(crate) async fn host(&self, domain: &str) -> Result<Option<HostId>, StorageError> {
         if let Some(host) = self.hosts.read().get(domain) {
@@ -393,6 +416,11 @@ impl Inner {
 
 fn host_ids(hosts: &[Host]) -> HashMap<String, HostId> {
     hosts.iter().map(|host| (host.domain.clone(), host.id)).collect()
+}
+
+fn disabled_domains(hosts: &[Host]) -> HashSet<String> {
+    let disabled = hosts.iter().filter(|host| host.disabled_at.is_some());
+    disabled.map(|host| host.domain.clone()).collect()
 }
 
 /// Failure for a client whose address is blocked.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
 
+use crate::admission::on_behalf_of;
 use crate::authenticator::{Inner, count_failure, count_success};
 use crate::token::{OwnedTokenUse, TokenUse};
 use crate::{Authenticated, ConnectionInfo, Step, scram};
@@ -62,7 +63,8 @@ impl Exchange {
     /// Handles the client's next message.
     #[crate::boxed]
     pub async fn respond(mut self: Box<Self>, message: &[u8]) -> Step {
-        match self.handle(message).await {
+        let progress = on_behalf_of(self.connection.address, self.handle(message)).await;
+        match progress {
             Ok(Progress::Challenge(challenge, challenged)) => {
                 self.state = State::Scram(challenged);
                 Step::Challenge(challenge.into_bytes(), self)

@@ -1,20 +1,108 @@
 //! Limits on guesses during a login: refusal, delay and counting. The rules are in `lockout/`.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
 use storage::LoginFailure;
+use tokio::time::timeout;
 
 use crate::account_lookup::AccountLookup;
 use crate::authenticator::address_blocked;
 use crate::exchange::Exchange;
-use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource};
+use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource, is_exempt};
 use crate::scram::keys_for;
 
 /// Time after its creation in which an account from an import or a directory may still be moving in: 30 days.
-const MOVING_IN_TIME: std::time::Duration = storage::days(30);
+const MOVING_IN_TIME: Duration = storage::days(30);
+
+/// Concurrent password checks for one account from one address.
+const CONCURRENT_MAX: usize = 4;
+/// Longest wait for a slot.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) const CONCURRENT_GUESSES: Limit = Limit {
+    name: "auth_concurrent_guesses",
+    subject: "Concurrent password checks",
+    unit: Unit::Count,
+    bounds: &[("account, from one IP address", Bound::Fixed(CONCURRENT_MAX))],
+    excess: "They wait, and are refused if the limit on wrong passwords is reached meanwhile.",
+};
+
+pub(crate) const FIRST_LOGINS: Limit = Limit {
+    name: "auth_first_logins",
+    subject: "Concurrent password checks for accounts that have not logged in from the address before",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Property("lockout.failures_per_address"))],
+    excess: "They wait, and are refused if the address is blocked meanwhile.",
+};
+
+/// Password checks in progress. The lockout counts only finished ones, so concurrent guesses would bypass it.
+pub(crate) struct GuessSlots {
+    accounts: Budget<Attempt>,
+    addresses: Budget<LoginSource>,
+}
+
+impl GuessSlots {
+    pub(crate) fn new() -> Self {
+        Self {
+            accounts: Budget::new(&CONCURRENT_GUESSES, UNLIMITED, CONCURRENT_MAX),
+            addresses: Budget::new(&FIRST_LOGINS, UNLIMITED, 1),
+        }
+    }
+}
 
 impl Exchange {
+    /// Reserves one guess at an account. Hold the permit until the outcome has been counted.
+    pub(crate) async fn reserve_guess(&self, lookup: &AccountLookup) -> Result<Permit<Attempt>, Failure> {
+        let inner = &self.inner;
+        let attempt = self.attempt(lookup);
+        let left = || {
+            inner
+                .lockout
+                .guesses_left(attempt, inner.clock.now_micros(), &inner.settings.load()) as usize
+        };
+        let was_over_limit = left() == 0;
+        self.wait_for_turn(lookup).await?;
+
+        let reserve = async {
+            let slot = inner.guess_slots.accounts.take(attempt, 1).await;
+            if left() >= CONCURRENT_MAX {
+                return slot;
+            }
+            // Close to the limit, guesses run one at a time.
+            drop(slot);
+            inner.guess_slots.accounts.take(attempt, CONCURRENT_MAX).await
+        };
+        let slot = timeout(SLOT_TIMEOUT, reserve).await.map_err(|_| too_many_tries())?;
+        if left() == 0 && !was_over_limit {
+            GUESSES.count_refusal();
+            return Err(too_many_tries());
+        }
+        self.check_block(lookup)?;
+        Ok(slot)
+    }
+
+    /// Bounds password spraying: the expensive checks that can still be in progress when their address gets blocked.
+    pub(crate) async fn reserve_first_login(
+        &self,
+        lookup: &AccountLookup,
+    ) -> Result<Option<Permit<LoginSource>>, Failure> {
+        let settings = self.inner.settings.load_full();
+        let source = self.attempt(lookup).source;
+        if self.is_known_address(lookup.target) || is_exempt(source, &settings) {
+            return Ok(None);
+        }
+        let slots = &self.inner.guess_slots.addresses;
+        slots.resize(UNLIMITED, settings.failures_per_address as usize);
+        let slot = timeout(SLOT_TIMEOUT, slots.take(source, 1))
+            .await
+            .map_err(|_| crate::plain::busy())?;
+        self.check_block(lookup)?;
+        Ok(Some(slot))
+    }
+
     /// Fails if the account is blocked for the client's address.
     pub(crate) fn check_block(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
@@ -28,8 +116,8 @@ impl Exchange {
     }
 
     /// Delays the check of a password if the account was guessed at from the client's address; otherwise returns at
-    /// once. Returns whether it has waited.
-    pub(crate) async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<bool, Failure> {
+    /// once.
+    async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let now = self.inner.clock.now_micros();
         let turn = self
             .inner
@@ -40,8 +128,7 @@ impl Exchange {
             GUESSES.count_refusal();
             tokio::time::sleep(delay).await;
         }
-        // Other logins from the same address may have failed meanwhile.
-        self.check_block(lookup).map(|()| !delay.is_zero())
+        Ok(())
     }
 
     /// Counts a wrong password. Returns the same failure for every cause, so that an attacker learns nothing more.
@@ -65,6 +152,10 @@ impl Exchange {
             None => reason == LoginFailure::WrongPassword,
         };
         let lockout = &self.inner.lockout;
+        // A SCRAM proof is cheap to check, and each new stream already counts as a new guess.
+        if matches!(guess, Guess::Secret(_)) {
+            lockout.charge_failure(attempt, now, &settings);
+        }
         let alarm = lockout.record_failed_login(attempt, (account, is_moving_in), guess, now, &settings);
         if alarm.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to many accounts; address blocked temporarily");

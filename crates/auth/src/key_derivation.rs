@@ -1,11 +1,17 @@
 //! PBKDF2 on blocking threads. It takes milliseconds of CPU time by design, so it must not block the async tasks.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use limits::{Bound, Limit, Unit};
+use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
+
+use crate::admission::current_client;
+
+/// Number of addresses that it takes to fill the queue.
+const SHARES: usize = 16;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "auth_password_queue",
@@ -15,11 +21,20 @@ pub(crate) const QUEUE: Limit = Limit {
     excess: "The client is told to try again later.",
 };
 
+pub(crate) const QUEUE_SHARE: Limit = Limit {
+    name: "auth_password_share",
+    subject: "Passwords from one address in the hashing queue",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::PartOf("sasl.password_queue", SHARES))],
+    excess: "They wait outside the queue.",
+};
+
 /// Derives keys from passwords: one at a time per core, with a bounded queue. A flood of PLAIN logins thus slows down
 /// only other PLAIN logins.
 pub(crate) struct KeyDerivationPool {
     cores: Arc<Semaphore>,
     waiting: AtomicUsize,
+    shares: Budget<Option<IpAddr>>,
 }
 
 /// The queue is full.
@@ -39,6 +54,7 @@ impl KeyDerivationPool {
         Self {
             cores: Arc::new(Semaphore::new(cores)),
             waiting: AtomicUsize::new(0),
+            shares: Budget::new(&QUEUE_SHARE, UNLIMITED, 1),
         }
     }
 
@@ -50,6 +66,8 @@ impl KeyDerivationPool {
         params: Vec<KeyDerivationParams>,
         queue: usize,
     ) -> Result<Vec<DerivedKeys>, Busy> {
+        self.shares.resize(UNLIMITED, queue.div_ceil(SHARES));
+        let _share = self.shares.take(current_client(), 1).await;
         let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits());
         let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_refusal())?;
         let core = Arc::clone(&self.cores).acquire_owned().await;
@@ -116,9 +134,10 @@ mod tests {
         let cores = u32::try_from(pool.cores.available_permits()).expect("there are few cores");
         let busy = pool.cores.acquire_many(cores).await;
         let mut tasks = tokio::task::JoinSet::new();
-        for _ in 0..5 {
+        for client in 0..5_u8 {
             let pool = Arc::clone(&pool);
-            tasks.spawn(async move { pool.derive("pencil", params(1), QUEUE).await.is_ok() });
+            let work = async move { pool.derive("pencil", params(1), QUEUE).await.is_ok() };
+            tasks.spawn(crate::admission::on_behalf_of([192, 0, 2, client].into(), work));
         }
         tokio::task::yield_now().await;
         drop(busy);

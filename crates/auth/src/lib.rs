@@ -18,6 +18,7 @@
 //!
 //! | topic | module |
 //! |---|---|
+//! | entry points, barriers and grants | [`admission`] |
 //! | mechanisms offered on a connection | `authenticator` |
 //! | the mechanisms | `scram`, `plain`, `external` with `certificate`, `anonymous`, `token`, `oauth_bearer` |
 //! | steps that all mechanisms share: account lookup, authorization | `account_lookup` |
@@ -35,6 +36,7 @@
 //! | accounts that people create themselves | `registration` |
 
 mod account_lookup;
+pub mod admission;
 mod anonymous;
 mod authenticator;
 mod certificate;
@@ -82,7 +84,7 @@ pub use lockout::{CountedLogin, LimitedSource, LoginKind, LoginSource, Outcome, 
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
-pub use screening::{Attempt, Refusal, Screening};
+pub use screening::{LoginAttempt, Refusal, Screening};
 pub use self_test::SELF_TEST_MECHANISM;
 pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
 pub use sources::{AccountChange, Decision, Proof, SourceNeeds, Sources, no_source_answer};
@@ -94,8 +96,12 @@ use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&limits::Limit] = &[
+    &admission::PENDING,
     &failure_report::UNWRITTEN,
+    &guess_limits::CONCURRENT_GUESSES,
+    &guess_limits::FIRST_LOGINS,
     &key_derivation::QUEUE,
+    &key_derivation::QUEUE_SHARE,
     &lockout::FAILED_ACCOUNTS,
     &lockout::GUESSES,
     &registration::REGISTRATIONS,

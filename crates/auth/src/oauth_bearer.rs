@@ -38,11 +38,12 @@ impl Exchange {
         token: &str,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
+        let _guess = self.reserve_guess(lookup).await?;
         let decision = self.decide(lookup, Proof::Token(token)).await;
         if decision == Decision::NoAnswer {
             return Err(self.no_answer(lookup));
         }
-        self.wait_for_turn(lookup).await?;
+        self.check_block(lookup)?;
         let Decision::Accepted(change) = decision else {
             let failure = self.fail_because(lookup, Guess::Secret(token), LoginFailure::BadToken);
             return Err(if let Decision::BadToken(why) = decision {

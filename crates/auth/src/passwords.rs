@@ -5,6 +5,7 @@ use protocol::sasl::scram::Hash;
 use storage::{AccountId, Credentials, PushDevice};
 
 use crate::account_lookup::FoundAccount;
+use crate::admission::{Grant, on_behalf_of};
 use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
 use crate::fake_credentials::SALT_BYTES;
@@ -66,12 +67,13 @@ impl Authenticator {
     #[crate::boxed]
     pub async fn change_password_with_link(
         &self,
-        account: AccountId,
+        grant: &Grant<AccountId>,
         token_hash: &[u8],
         password: &str,
     ) -> Result<bool, PasswordError> {
+        let account = **grant;
         self.require_own_password(account).await?;
-        let credentials = self.make_credentials(password).await?;
+        let credentials = on_behalf_of(grant.address(), self.make_credentials(password)).await?;
         let accounts = self.inner.storage.accounts();
         let changed = accounts.change_credentials_with_link(account, token_hash, &credentials);
         Ok(changed.await?)
@@ -151,9 +153,10 @@ impl Exchange {
         }
         let (inner, account) = (self.inner.clone(), found.login.account);
         let (password, old) = (password.to_owned(), found.login.credentials.clone());
+        let address = self.connection.address;
         tokio::spawn(async move {
             let password = saslprep(&password).unwrap_or(password.as_str().into());
-            let Ok(credentials) = inner.make_credentials(&password, None).await else {
+            let Ok(credentials) = on_behalf_of(address, inner.make_credentials(&password, None)).await else {
                 return;
             };
             if inner.storage.is_away() {

@@ -41,39 +41,33 @@ impl Exchange {
         if is_chat && needs.is_some_and(|needs| needs.takes_tokens) && is_token(message.password) {
             return self.bearer_login(&lookup, message.password, authzid).await;
         }
+        // A source must not get the guesses above the limit: it may lock its account for them.
+        let _guess = self.reserve_guess(&lookup).await?;
         if let Some(secret) = DeviceSecret::parse(message.password).filter(|_| is_chat) {
             let devices = self.device_passwords(&lookup).await?;
             let device = devices.into_iter().find(|device| secret.is_for(device));
             // No source sees it: a phone that repeats a revoked one would lock its user out there. On a host without
             // sources, it may be the account's own password.
             if device.is_some() || needs.is_some() {
-                self.wait_for_turn(&lookup).await?;
                 return self
                     .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
                     .await;
             }
         }
-        if !needs.is_some_and(|needs| needs.sees_passwords) {
-            return self.password_login(&lookup, message.password, authzid, false).await;
-        }
-        // A source must not get the guesses above the limit: it may lock its account for them.
-        let (has_waited, began) = (self.wait_for_turn(&lookup).await?, Instant::now());
-        let login = self
-            .password_login(&lookup, message.password, authzid, has_waited)
-            .await;
-        if login.is_err() {
+        let _first_login = self.reserve_first_login(&lookup).await?;
+        let began = Instant::now();
+        let login = self.password_login(&lookup, message.password, authzid).await;
+        if login.is_err() && needs.is_some_and(|needs| needs.sees_passwords) {
             self.inner.refusal_time.wait(began).await;
         }
         login
     }
 
-    /// With `has_waited`, this login has had its turn at the account.
     async fn password_login(
         &self,
         lookup: &AccountLookup,
         password: &str,
         authzid: Option<&str>,
-        has_waited: bool,
     ) -> Result<Authenticated, Failure> {
         let (guess, began) = (Guess::Secret(password), Instant::now());
         // Without SASLprep, because other systems have hashed the password as it was typed.
@@ -101,11 +95,8 @@ impl Exchange {
         ) {
             self.inner.refusal_time.note(began);
         }
-        if has_waited {
-            self.check_block(lookup)?;
-        } else {
-            self.wait_for_turn(lookup).await?;
-        }
+        // Other logins from the same address may have failed meanwhile.
+        self.check_block(lookup)?;
         let found = match (decision, correct.zip(lookup.found.clone())) {
             (Decision::Accepted(change), _) => self.account_after(lookup, change).await?,
             (Decision::Refused(reason), _) => return Err(self.fail_because(lookup, guess, reason)),
@@ -152,7 +143,7 @@ fn is_equal(derived: &DerivedKeys, stored_key: &[u8]) -> bool {
     derived.stored_key.ct_eq(stored_key).into()
 }
 
-fn busy() -> Failure {
+pub(crate) fn busy() -> Failure {
     Failure::new(
         FailureCondition::TemporaryAuthFailure,
         "the server is busy with other logins; try again later",

@@ -18,7 +18,7 @@ use storage::{
 };
 use text::{Text, Translatable, text};
 
-use crate::{Attempt, Authenticator, PasswordError, Refusal};
+use crate::{Authenticator, PasswordError, Refusal, admission::on_behalf_of};
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
     name: "registration_accounts",
@@ -178,14 +178,11 @@ impl Authenticator {
         };
         Box::pin(prepared.check()).await?;
         self.check_new_password(applicant.name(), applicant.password, false)?;
-        let attempt = Attempt {
-            jid: applicant.jid,
-            address: applicant.address,
-            mechanism: None,
-            software: None,
-        };
-        self.screen(attempt).await.map_err(RegistrationError::Refused)?;
-        prepared.credentials = self.make_credentials(applicant.password).await?;
+        if let Some(screening) = self.inner.screening.get() {
+            let screened = screening.screen_registration(applicant.jid, applicant.address).await;
+            screened.map_err(RegistrationError::Refused)?;
+        }
+        prepared.credentials = on_behalf_of(applicant.address, self.make_credentials(applicant.password)).await?;
         Ok(prepared)
     }
 
@@ -250,7 +247,7 @@ impl PreparedRegistration<'_> {
         {
             return Err(self.refuse(&Creation::Taken));
         }
-        match authenticator.is_in_source(applicant.jid).await {
+        match on_behalf_of(applicant.address, authenticator.is_in_source(applicant.jid)).await {
             Some(false) => Ok(()),
             Some(true) => Err(self.refuse(&Creation::Taken)),
             None => Err(RegistrationError::NoSource),

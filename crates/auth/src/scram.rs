@@ -72,7 +72,7 @@ impl Exchange {
             authzid,
             devices,
         } = challenged;
-        self.wait_for_turn(&lookup).await?;
+        let _guess = self.reserve_guess(&lookup).await?;
         let own_password = lookup.found.clone().filter(|_| devices.is_none());
         let own_result = exchange.finish(message);
         let devices = match devices {

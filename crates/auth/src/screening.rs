@@ -1,31 +1,39 @@
 //! The rules and hooks of administrators, which may refuse a login or a registration that is otherwise in order.
 
-use std::{net::IpAddr, pin::Pin, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
-use protocol::{
-    Jid,
-    sasl::{Failure, FailureCondition},
-};
+use async_trait::async_trait;
+use protocol::Jid;
 
-use crate::{Authenticated, Authenticator, ConnectionInfo};
+use crate::Authenticator;
 
-/// Decides who gets in.
+/// Decides who gets in. A decision may take seconds.
+#[async_trait]
 pub trait Screening: Send + Sync {
-    /// Decides about one attempt. That may take seconds.
-    fn screen<'a>(&'a self, attempt: Attempt<'a>) -> Pin<Box<dyn Future<Output = Result<(), Refusal>> + Send + 'a>>;
+    /// Decides about a client with valid credentials.
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal>;
+
+    /// Decides whether the client at `address` may register the bare JID `jid`.
+    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), Refusal>;
 }
 
-/// A registration, or a login whose credentials are right.
+/// A login, or a request with a cookie or token, whose credentials are valid.
 #[derive(Debug, Clone, Copy)]
-pub struct Attempt<'a> {
+pub struct LoginAttempt<'a> {
     /// Bare JID of the account.
     pub jid: &'a Jid,
     /// IP address of the client.
     pub address: IpAddr,
-    /// SASL mechanism of a login. `None` for a registration.
+    /// `xmpp`, `portal`, `console` or `api`.
+    pub entry_point: &'static str,
+    /// SASL mechanism of an XMPP login.
     pub mechanism: Option<&'static str>,
     /// Name of the client's software, if it is known.
     pub software: Option<&'a str>,
+    /// If set, only rules and hooks of owners apply, so that a host administrator cannot lock an owner out.
+    pub is_administration: bool,
+    /// Whether hooks apply in addition to rules.
+    pub calls_hooks: bool,
 }
 
 /// The decision of a rule or a hook against something.
@@ -41,31 +49,5 @@ impl Authenticator {
     /// Lets rules and hooks decide about logins and registrations. The first call counts.
     pub fn use_screening(&self, screening: Arc<dyn Screening>) {
         let _ = self.inner.screening.set(screening);
-    }
-
-    /// Asks the rules and hooks about the login of a chat client.
-    ///
-    /// # Errors
-    /// The failure for the client. It is never `not-authorized`: clients would forget their password.
-    pub async fn screen_login(&self, login: &Authenticated, connection: &ConnectionInfo) -> Result<(), Failure> {
-        let attempt = Attempt {
-            jid: &login.jid,
-            address: connection.address,
-            mechanism: Some(login.mechanism.as_str()),
-            software: connection.software.as_deref(),
-        };
-        self.screen(attempt)
-            .await
-            .map_err(|refusal| match refusal.is_temporary {
-                true => Failure::new(FailureCondition::TemporaryAuthFailure, refusal.text),
-                false => Failure::new(FailureCondition::AccountDisabled, refusal.text),
-            })
-    }
-
-    pub(crate) async fn screen(&self, attempt: Attempt<'_>) -> Result<(), Refusal> {
-        match self.inner.screening.get() {
-            Some(screening) => screening.screen(attempt).await,
-            None => Ok(()),
-        }
     }
 }

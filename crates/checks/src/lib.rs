@@ -226,6 +226,15 @@ pub(crate) fn blocked_addresses() -> Finding {
     )
 }
 
+/// Finding for an address that floods this server with login attempts.
+pub(crate) fn login_flood(address: IpAddr) -> Finding {
+    Finding::warning(
+        StaticText("logins"),
+        text!("{address} is flooding this server with login attempts and is being throttled"),
+        text!("look for a client with an outdated password, or block the address (connections.blocked)"),
+    )
+}
+
 /// Finding for an address whose connections were refused.
 pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
     Finding::warning(

@@ -193,6 +193,7 @@ impl HealthMonitor {
                 .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR);
             let findings = [
                 (blocked > 0).then(crate::blocked_addresses),
+                authenticator.flooding_address().map(crate::login_flood),
                 refused.map(|(address, _)| crate::address_at_limit(address)),
             ];
             self.results.lock().limits = findings.into_iter().flatten().collect();

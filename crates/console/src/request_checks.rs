@@ -208,7 +208,11 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
             ),
         ));
     };
-    if !console.services.server.is_address_allowed(client) {
+    if !console
+        .services
+        .authenticator
+        .is_network_allowed(ops::EntryPoint::ConsoleCookie, client)
+    {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::{Authenticator, SystemRandom, TokenPepper};
+use auth::{Authenticator, SystemRandom, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
 use integrations::Integrations;
 use ops::{
@@ -45,6 +45,11 @@ pub(crate) async fn authenticator(
     settings.apply(move |values| {
         configured.set_settings(values.read());
         configured.set_password_rules(values.read());
+        configured.set_allowed_networks(AllowedNetworks {
+            users: values.read::<c2s::Settings>().allowed,
+            administrators: values.read::<ops::logins::ConsoleSettings>().allowed,
+            openfire_api: values.read::<ops::openfire_api::OpenfireApiSettings>().allowed,
+        });
     });
     Ok(authenticator)
 }

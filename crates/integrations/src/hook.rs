@@ -55,7 +55,10 @@ pub struct HookQuestion {
     /// Name of the client's software, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub software: Option<String>,
-    /// SASL mechanism of a login.
+    /// Where a login takes place: `xmpp`, `portal`, `console` or `api`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entry_point: Option<&'static str>,
+    /// SASL mechanism of an XMPP login.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mechanism: Option<&'static str>,
     /// The file of an upload.

@@ -4,11 +4,11 @@
 use std::{
     borrow::Cow,
     cell::OnceCell,
-    pin::Pin,
+    net::IpAddr,
     sync::{Arc, atomic::Ordering},
 };
 
-use auth::{Attempt, Refusal, Screening};
+use auth::{LoginAttempt, Refusal, Screening};
 use foldhash::HashMap;
 use protocol::{
     Child, Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
@@ -280,36 +280,86 @@ impl Policy for Integrations {
     }
 }
 
+#[async_trait]
 impl Screening for Integrations {
-    fn screen<'a>(&'a self, attempt: Attempt<'a>) -> Pin<Box<dyn Future<Output = Result<(), Refusal>> + Send + 'a>> {
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal> {
         if !self.has_policy() {
-            return Box::pin(std::future::ready(Ok(())));
+            return Ok(());
         }
-        Box::pin(async move {
-            let (jid, ip) = (attempt.jid, attempt.address.to_canonical());
-            let case = Case {
-                action: attempt.mechanism.map_or(Action::Registration, |_| Action::Login),
-                from: Party {
-                    jid,
-                    host: jid.domain(),
-                    is_local: true,
-                },
-                to: None,
-                ip: Some(ip),
-            };
-            let question = || HookQuestion {
-                software: attempt.software.map(str::to_owned),
-                mechanism: attempt.mechanism,
-                ..question(&case)
-            };
-            // Anybody can invent the name of a guest or of a new account.
-            let origin = match attempt.mechanism {
-                None | Some("ANONYMOUS") => transport::client_network(ip).to_string(),
-                Some(_) => jid.to_string(),
-            };
-            self.decide(case, jid.local().unwrap_or_default(), question, &origin)
-                .await
-        })
+        let loaded = self.loaded.load_full();
+        let case = case_of_client(Action::Login, attempt.jid, attempt.address);
+        let hooks = login_hooks(&loaded.rules, &loaded.hooks, &case, &attempt)?;
+        let question = HookQuestion {
+            software: attempt.software.map(str::to_owned),
+            mechanism: attempt.mechanism,
+            entry_point: Some(attempt.entry_point),
+            ..question(&case)
+        };
+        // Anybody can invent the name of a guest.
+        let origin = match attempt.mechanism {
+            Some("ANONYMOUS") => transport::client_network(attempt.address).to_string(),
+            _ => attempt.jid.to_string(),
+        };
+        for hook in hooks {
+            hook.ask(&question, &origin).await?;
+        }
+        Ok(())
+    }
+
+    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), Refusal> {
+        if !self.has_policy() {
+            return Ok(());
+        }
+        let case = case_of_client(Action::Registration, jid, address);
+        let origin = transport::client_network(address).to_string();
+        self.decide(case, jid.local().unwrap_or_default(), || question(&case), &origin)
+            .await
+    }
+}
+
+/// Applies the rules to a login, and returns the hooks that must approve it as well.
+fn login_hooks<'a>(
+    rules: &Lists<Rule>,
+    hooks: &'a Lists<Hook>,
+    case: &Case<'_>,
+    attempt: &LoginAttempt<'_>,
+) -> Result<Vec<&'a Hook>, Refusal> {
+    let name = [attempt.jid.local().unwrap_or_default().to_owned()];
+    // The owners' list comes first.
+    let lists = if attempt.is_administration { 1 } else { usize::MAX };
+    for table in rules.of(case).take(lists) {
+        for (_, rule) in table.matching(case, || name.as_slice()) {
+            // A request with a cookie or token is a hit only if it is refused.
+            if attempt.calls_hooks || matches!(rule.effect, Some(Effect::Refuse)) {
+                rule.counts.add_hit();
+            }
+            match rule.effect {
+                Some(Effect::Refuse) => return Err(refusal(&rule.text)),
+                Some(Effect::Allow) => break,
+                Some(Effect::Mask) | None => {}
+            }
+        }
+    }
+
+    let mut matching = Vec::new();
+    if attempt.calls_hooks {
+        for table in hooks.of(case).take(lists) {
+            matching.extend(table.matching(case, || name.as_slice()).map(|(_, hook)| hook));
+        }
+    }
+    Ok(matching)
+}
+
+fn case_of_client(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
+    Case {
+        action,
+        from: Party {
+            jid,
+            host: jid.domain(),
+            is_local: true,
+        },
+        to: None,
+        ip: Some(address.to_canonical()),
     }
 }
 
@@ -397,6 +447,7 @@ fn question(case: &Case<'_>) -> HookQuestion {
         ip: case.ip,
         software: None,
         mechanism: None,
+        entry_point: None,
         file: None,
         content: None,
     }

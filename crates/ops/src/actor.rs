@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use protocol::Jid;
 use text::{Text, Translatable, text};
 
-use crate::{Effect, OpsError, integrations::Scope};
+use crate::{Effect, Grant, OpsError, integrations::Scope};
 
 /// A person or program that requests an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,6 +107,18 @@ impl Actor {
             user: "the server itself".to_owned(),
         }
     }
+
+    /// The actor of an admitted API request, which acts for this bare JID with this role.
+    pub(crate) fn program(grant: &Grant<(Jid, Role)>, name: String, ends_at: Option<Timestamp>) -> Self {
+        Self::Token {
+            name,
+            jid: grant.0.clone(),
+            role: grant.1.clone(),
+            address: Some(grant.address()),
+            ends_at,
+        }
+    }
+
     /// Checks that the actor has this role.
     pub(crate) fn require(&self, needs: Needs) -> Result<(), OpsError> {
         match needs.allows(self.role()) {

@@ -280,6 +280,15 @@ pub enum OpsError {
     Storage(#[from] StorageError),
 }
 
+impl From<crate::Denial> for OpsError {
+    fn from(denial: crate::Denial) -> Self {
+        match denial {
+            crate::Denial::Busy | crate::Denial::Blocked => Self::TooManyTries,
+            _ => Self::Refused(text::Translatable::text(&denial)),
+        }
+    }
+}
+
 impl OpsError {
     /// Error for an unknown host. It names `hosts`, those that the actor may know.
     pub(crate) fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {

@@ -1,18 +1,11 @@
 //! One source in use. It adds what all kinds need: names, limits, and the record of outages.
 
-use std::{
-    any::Any,
-    hash::{BuildHasher, RandomState},
-    net::IpAddr,
-    panic::AssertUnwindSafe,
-    sync::Arc,
-    time::Duration,
-};
+use std::{any::Any, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use http_client::TlsSource;
-use limits::{Bound, Limit, Unit};
+use limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, jid::escaping};
 use rustls::{
@@ -21,10 +14,7 @@ use rustls::{
 };
 use setting::{Check, DAY, Properties, SHORT};
 use text::{StaticText, Text, text};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 
 use crate::{
     AccountSource, Answer, Kind, SourceConfig, SourceError,
@@ -37,8 +27,8 @@ const REQUESTS_MAX: usize = 16;
 const PASSWORDS_MAX: usize = 12;
 /// Requests with a password from one network.
 const PASSWORDS_OF_NETWORK_MAX: usize = 4;
-/// Number of queues that the networks share.
-const NETWORK_QUEUES: usize = 256;
+/// Requests of any kind from one network, including lookups of unknown names.
+const REQUESTS_OF_NETWORK_MAX: usize = 12;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "source_requests",
@@ -46,11 +36,18 @@ pub(crate) const REQUESTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("source", Bound::Fixed(REQUESTS_MAX)),
-        ("source, with a password", Bound::Fixed(PASSWORDS_MAX)),
-        (
-            "source and IP address, with a password",
-            Bound::Fixed(PASSWORDS_OF_NETWORK_MAX),
-        ),
+        ("source and IP address", Bound::Fixed(REQUESTS_OF_NETWORK_MAX)),
+    ],
+    excess: "They wait, and addresses take turns. After the timeout of the source, the login gets a temporary error.",
+};
+
+pub(crate) const PASSWORDS: Limit = Limit {
+    name: "source_password_checks",
+    subject: "Concurrent password checks at a source of accounts",
+    unit: Unit::Count,
+    bounds: &[
+        ("source", Bound::Fixed(PASSWORDS_MAX)),
+        ("source and IP address", Bound::Fixed(PASSWORDS_OF_NETWORK_MAX)),
     ],
     excess: "They wait. After the timeout of the source, the login gets a temporary error.",
 };
@@ -102,10 +99,8 @@ pub(crate) struct Source {
     pub(crate) common: CommonSettings,
     pub(crate) checks_passwords: bool,
     pub(crate) inner: Box<dyn AccountSource>,
-    requests: Semaphore,
-    passwords: Semaphore,
-    /// A network has the one at its hash.
-    networks: (RandomState, Vec<Semaphore>),
+    requests: Budget<Option<IpAddr>>,
+    passwords: Budget<Option<IpAddr>>,
     /// The reason why the last request has failed, and the number of failures in a row.
     outage: Mutex<Option<(Text, u64)>>,
     slow_until: Mutex<Option<Instant>>,
@@ -169,14 +164,8 @@ impl Source {
             common,
             checks_passwords,
             inner,
-            requests: Semaphore::new(REQUESTS_MAX),
-            passwords: Semaphore::new(PASSWORDS_MAX),
-            networks: (
-                RandomState::new(),
-                (0..NETWORK_QUEUES)
-                    .map(|_| Semaphore::new(PASSWORDS_OF_NETWORK_MAX))
-                    .collect(),
-            ),
+            requests: Budget::new(&REQUESTS, REQUESTS_MAX, REQUESTS_OF_NETWORK_MAX),
+            passwords: Budget::new(&PASSWORDS, PASSWORDS_MAX, PASSWORDS_OF_NETWORK_MAX),
             outage: Mutex::default(),
             slow_until: Mutex::default(),
         }
@@ -259,7 +248,7 @@ impl Source {
         Ok(Answer::Unknown)
     }
 
-    /// [`Self::find`] for a client at `from`. A queue of logins is no outage of the source.
+    /// [`Self::find`] for a client at `from`.
     pub(crate) async fn check_password(
         &self,
         jid: &Jid,
@@ -267,14 +256,9 @@ impl Source {
         password: &str,
         from: IpAddr,
     ) -> Result<Answer, SourceError> {
-        let (hasher, queues) = &self.networks;
-        let hash = hasher.hash_one(transport::client_network(from)).to_le_bytes();
-        let own = &queues[usize::from(hash[0]) % NETWORK_QUEUES];
-        let turn = async { (own.acquire().await, self.passwords.acquire().await) };
-        let _turn = timeout(self.common.timeout, turn).await.map_err(|_| {
-            REQUESTS.count_refusal();
-            SourceError::Failed(text!("too many logins are waiting for the source"))
-        })?;
+        let _turn = self
+            .turn(&self.passwords, Some(transport::client_network(from)))
+            .await?;
         self.find(jid, known_name, Some(password)).await
     }
 
@@ -303,16 +287,20 @@ impl Source {
         &self,
         work: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
-        let in_turn = async {
-            if self.requests.available_permits() == 0 {
-                REQUESTS.count_refusal();
-            }
-            let _permit = self.requests.acquire().await;
-            work.await
-        };
-        let result = guarded(self.common.timeout, in_turn).await;
+        let _turn = self.turn(&self.requests, auth::admission::current_client()).await?;
+        let result = guarded(self.common.timeout, work).await;
         self.note(result.as_ref().err());
         result
+    }
+
+    /// Waits for a slot within the client's share. A timeout here is not recorded as an outage of the source.
+    async fn turn(
+        &self,
+        queue: &Budget<Option<IpAddr>>,
+        client: Option<IpAddr>,
+    ) -> Result<Permit<Option<IpAddr>>, SourceError> {
+        let turn = timeout(self.common.timeout, queue.take(client, 1)).await;
+        turn.map_err(|_| SourceError::Failed(text!("too many logins are waiting for the source")))
     }
 
     /// Logs the start and the end of an outage, and the 10th, 100th and so on of its failures.

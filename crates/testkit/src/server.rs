@@ -132,6 +132,10 @@ impl Server {
         )
         .await
         .expect("secrets are made");
+        authenticator.set_allowed_networks(auth::admission::AllowedNetworks {
+            users: setup.c2s.allowed.clone(),
+            ..Default::default()
+        });
         let features = features::all(&Arc::new(ArcSwap::from_pointee(setup.features)), &authenticator);
         let router = Router::new(storage, hosts, features, setup.router);
         router.refresh_sharing().await.expect("groups are read");

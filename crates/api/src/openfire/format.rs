@@ -119,6 +119,9 @@ impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let (status, exception, message) = match refusal {
             Refusal::Failed(error) => return error.into(),
+            Refusal::Denied(denial) => {
+                return Self::new(StatusCode::FORBIDDEN, "RequestNotAuthorised", &denial.to_string(), "");
+            }
             Refusal::Off => (
                 StatusCode::FORBIDDEN,
                 "UserServiceDisabled",

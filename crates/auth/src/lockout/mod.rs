@@ -4,7 +4,7 @@
 //!
 //! | from one address, within the time window | effect |
 //! |---|---|
-//! | the same wrong password at an account again | counts once |
+//! | the same wrong password at an account again | counts as one guess; rapid repeats are delayed (`floods`) |
 //! | `failures_per_account` different wrong passwords at one account | further tries at it take turns, each with a delay |
 //! | ten times as many | the account is blocked for this address |
 //! | failures at `failures_per_address` different accounts | all accounts are blocked for this address |
@@ -32,10 +32,11 @@
 //! own logins.
 
 mod failures;
+mod floods;
 mod source;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -86,7 +87,8 @@ pub(crate) const GUESSES: Limit = Limit {
         "account, from one IP address",
         Bound::Property("lockout.failures_per_account"),
     )],
-    excess: "Further tries are delayed. After ten times as many, they are refused.",
+    excess: "Further tries are delayed. After ten times as many, they are refused. Repeats of one password are \
+             delayed after three times as many in a minute.",
 };
 
 /// Hash of an account's name, the same on every node. The account does not have to exist.
@@ -120,6 +122,9 @@ struct Memory {
     sources: Table<LoginSource, SourceFailures>,
     /// Time at which the last turn at an account ends, while others wait.
     turns: Table<Attempt, i64>,
+    /// Number of recent failures, including repeats.
+    recent: Table<Attempt, u32>,
+    floods: Table<LoginSource, ()>,
     /// Failures that were logged a moment ago.
     logged: Table<Attempt, ()>,
     known_addresses: Table<(Target, IpAddr), ()>,
@@ -177,6 +182,8 @@ impl Lockout {
             memory: Mutex::new(Memory {
                 sources: Table::new(SOURCES_MAX),
                 turns: Table::new(SOURCES_MAX),
+                recent: Table::new(SOURCES_MAX),
+                floods: Table::new(SOURCES_MAX),
                 logged: Table::new(SOURCES_MAX),
                 known_addresses: Table::new(KNOWN_ADDRESSES_MAX),
                 known_users: Table::new(KNOWN_ADDRESSES_MAX),
@@ -228,6 +235,7 @@ impl Lockout {
     pub(crate) fn reserve_turn(&self, attempt: Attempt, now: i64, settings: &Settings) -> Option<Duration> {
         let guesses = self.counts(attempt, now).guesses;
         let excess = guesses.saturating_add(1).saturating_sub(settings.failures_per_account);
+        let excess = excess.max(u32::from(self.is_flooded(attempt, now, settings)));
         let delay = DELAY_STEP.saturating_mul(excess).min(settings.account_delay);
         if delay.is_zero() {
             return Some(delay);
@@ -340,7 +348,7 @@ impl Lockout {
         }
     }
 
-    /// All addresses that are blocked, or delayed at some account.
+    /// All addresses that are blocked, flooding, or delayed at some account.
     pub(crate) fn limited_sources(&self, now: i64, settings: &Settings) -> Vec<LimitedSource> {
         let mut all: BTreeMap<LoginSource, (SourceFailures, i64)> = BTreeMap::new();
         let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
@@ -350,6 +358,12 @@ impl Lockout {
             if (failures.accounts(), failures.all_guesses()) > (kept.0.accounts(), kept.0.all_guesses()) {
                 *kept = (failures, until);
             }
+        }
+        let floods = self.memory.lock().floods.to_vec(now);
+        let mut flooding = BTreeSet::new();
+        for (source, (), until) in floods {
+            all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
+            flooding.insert(source);
         }
         let limited = all.into_iter().map(|(source, (failures, until))| LimitedSource {
             source,
@@ -362,7 +376,7 @@ impl Lockout {
             until,
         });
         limited
-            .filter(|limited| limited.is_blocked || !limited.guessed.is_empty())
+            .filter(|limited| limited.is_blocked || !limited.guessed.is_empty() || flooding.contains(&limited.source))
             .filter(|limited| !is_exempt(limited.source, settings))
             .collect()
     }
@@ -384,6 +398,8 @@ impl Lockout {
         let is_kept = |source: &LoginSource| network.is_some_and(|network| source.network != network);
         let mut memory = self.memory.lock();
         memory.sources.retain(is_kept);
+        memory.floods.retain(is_kept);
+        memory.recent.retain(|attempt| is_kept(&attempt.source));
         memory.turns.retain(|attempt| is_kept(&attempt.source));
     }
 
@@ -423,7 +439,7 @@ impl Lockout {
     }
 }
 
-fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
+pub(crate) fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
     // An IPv6 network that is smaller than a /64 exempts all of that: its addresses are counted together.
     let covers = |network: &Network| {
         network.contains(source.network) || client_network(*network.addresses().start()) == source.network

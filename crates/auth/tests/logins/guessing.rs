@@ -186,11 +186,16 @@ async fn a_flood_of_plain_logins_does_not_stop_scram() {
     })
     .await;
     let mut flood = tokio::task::JoinSet::new();
-    for _ in 0..200 {
+    for client in 0..200 {
+        let connection = from(&format!("198.51.100.{client}"));
         let authenticator = world.authenticator.clone();
         flood.spawn(async move {
             let message = format!("\0juliet\0{PASSWORD}");
-            crate::world::outcome(authenticator.start(&tls(), "PLAIN", Some(message.as_bytes())).await)
+            crate::world::outcome(
+                authenticator
+                    .start(&connection, "PLAIN", Some(message.as_bytes()))
+                    .await,
+            )
         });
     }
     tokio::task::yield_now().await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::Authenticated;
+use auth::{Authenticated, admission::Grant};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
 use router::{ClientInfo, Session};
 use storage::{Clock, SystemClock};
@@ -87,7 +87,7 @@ impl Negotiation {
         }
     }
 
-    fn client_info(&self, authenticated: &Authenticated) -> ClientInfo {
+    fn client_info(&self, authenticated: &Grant<Authenticated>) -> ClientInfo {
         ClientInfo {
             address: self.peer.address,
             is_encrypted: self.peer.is_encrypted(),
@@ -120,7 +120,7 @@ impl Negotiation {
     /// Moves the stream that `<resume/>` names to this connection.
     pub(super) fn take_over<'request>(
         &self,
-        authenticated: &Authenticated,
+        authenticated: &Grant<Authenticated>,
         request: &'request Element,
     ) -> impl Future<Output = Result<Resumed, ResumeError>> + use<'request> {
         let server = self.server.clone();

@@ -1,5 +1,6 @@
 //! Stream headers (RFC 6120 §4.7).
 
+use auth::admission::EntryPoint;
 use protocol::{
     Jid, StreamCondition, StreamError,
     stream::{Frame, StreamHeader},
@@ -25,8 +26,11 @@ impl Negotiation {
     }
 
     fn check_network(&self) -> Result<(), StreamError> {
-        let (allowed, address) = (&self.settings.allowed, self.peer.address.ip());
-        if allowed.is_empty() || allowed.iter().any(|network| network.contains(address)) {
+        if self
+            .server
+            .authenticator
+            .is_network_allowed(EntryPoint::Xmpp, self.peer.address.ip())
+        {
             return Ok(());
         }
         let text = "users cannot log in from your network";

@@ -22,7 +22,7 @@ mod user_agent;
 
 use std::{io, sync::Arc, time::Duration};
 
-use auth::Authenticated;
+use auth::{Authenticated, admission::Grant};
 use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Account, YoungLimits};
 use stream::{Connection, ConnectionError, stream_management::failed};
@@ -53,7 +53,7 @@ pub(crate) struct Negotiation {
     /// The requested domain. The first header decides.
     host: Option<Jid>,
     login: PendingLogin,
-    authenticated: Option<Authenticated>,
+    authenticated: Option<Grant<Authenticated>>,
     /// The account of an authenticated client. It tells when the stream must end.
     account: Option<Arc<Account>>,
     user_agent: UserAgent,
@@ -288,14 +288,14 @@ impl Negotiation {
     }
 
     /// Records that the client has authenticated.
-    fn set_authenticated(&mut self, authenticated: Authenticated) {
+    fn set_authenticated(&mut self, authenticated: Grant<Authenticated>) {
         self.account = Some(self.find_account(&authenticated));
         self.authenticated = Some(authenticated);
         self.login.finish();
     }
 
     /// The account of an authenticated client, with its limits if it is young or a guest.
-    fn find_account(&self, authenticated: &Authenticated) -> Arc<Account> {
+    fn find_account(&self, authenticated: &Grant<Authenticated>) -> Arc<Account> {
         if authenticated.is_self_test {
             return Arc::new(Account::self_test(authenticated.jid.clone()));
         }

@@ -1,6 +1,8 @@
 //! SASL (RFC 6120 §6). One exchange at a time, on an encrypted stream unless the settings allow others.
 
-use auth::{Authenticated, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange};
+use auth::{
+    Authenticated, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange, admission::Grant,
+};
 use protocol::{
     Element, StreamCondition, StreamError, ns,
     sasl::{Failure, FailureCondition, payload},
@@ -64,13 +66,15 @@ impl Negotiation {
     }
 
     /// The exchange with the server's own self-test. Rules and hooks are about users, so they are not asked.
-    async fn self_test_exchange(&mut self) -> Result<Result<Authenticated, Failure>, ConnectionError> {
+    async fn self_test_exchange(&mut self) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
         let (authenticator, host) = (self.server.authenticator.clone(), self.host().clone());
         let data = authenticator.self_test_challenge();
-        Ok(match challenge(self.connection(), ns::SASL, &data).await? {
+        let checked = match challenge(self.connection(), ns::SASL, &data).await? {
             Ok(response) => authenticator.check_self_test(host.domain(), &data, &response).await,
             Err(failure) => Err(failure),
-        })
+        };
+        let step = checked.map(Box::new).map_or_else(Exchange::Failure, Exchange::Success);
+        self.exchange(step, ns::SASL).await
     }
 
     /// Continues an exchange until it has succeeded or failed. `ns` is the namespace of SASL or SASL2.
@@ -78,17 +82,16 @@ impl Negotiation {
         &mut self,
         mut step: Exchange,
         ns: &str,
-    ) -> Result<Result<Authenticated, Failure>, ConnectionError> {
+    ) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
         loop {
             step = match step {
                 Exchange::Success(authenticated) => {
                     let connection = Box::new(self.connection_info());
-                    let screened = self
+                    return Ok(self
                         .server
                         .authenticator
-                        .screen_login(&authenticated, &connection)
-                        .await;
-                    return Ok(screened.map(|()| *authenticated));
+                        .admit_stream(*authenticated, &connection)
+                        .await);
                 }
                 Exchange::Failure(failure) => return Ok(Err(failure)),
                 Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {

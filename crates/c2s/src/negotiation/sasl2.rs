@@ -1,7 +1,7 @@
 //! XEP-0388: Extensible SASL Profile. One exchange authenticates the client, binds a resource (XEP-0386) or resumes a
 //! stream (XEP-0198), issues a token (XEP-0484) and upgrades stored keys (XEP-0480).
 
-use auth::{Authenticated, IssuedToken, TokenRequest, TokenUse, Upgrade};
+use auth::{Authenticated, IssuedToken, TokenRequest, TokenUse, Upgrade, admission::Grant};
 use protocol::{
     Element, ns,
     sasl::{Failure, Mechanism, payload},
@@ -160,7 +160,7 @@ impl Negotiation {
     /// Sends `<success/>`, with the bound resource or the resumed stream if the client has requested one.
     async fn succeed(
         &mut self,
-        authenticated: Authenticated,
+        authenticated: Grant<Authenticated>,
         request: &AuthenticateRequest<'_>,
         token: Option<IssuedToken>,
     ) -> Result<Step, ConnectionError> {
@@ -229,7 +229,7 @@ impl Negotiation {
     /// XEP-0480: the client sends keys that its account does not have yet.
     async fn upgrade(
         &mut self,
-        authenticated: &mut Authenticated,
+        authenticated: &mut Grant<Authenticated>,
         request: &AuthenticateRequest<'_>,
     ) -> Result<Result<(), Failure>, ConnectionError> {
         let due: Vec<_> = authenticated
@@ -240,7 +240,7 @@ impl Negotiation {
             .collect();
         for upgrade in due {
             let mut proceed = Element::new("continue", ns::SASL2);
-            if let Some(data) = authenticated.additional_data.take() {
+            if let Some(data) = authenticated.take_additional_data() {
                 proceed = proceed.child(Element::new("additional-data", ns::SASL2).text(payload::encode(&data)));
             }
             let task = Element::new("task", ns::SASL2).text(upgrade.as_str());

@@ -10,7 +10,7 @@
 
 mod files;
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use askama::Template;
 use axum::{
@@ -146,8 +146,12 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     );
     let uploads = page.origin(&domain);
     let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_address_allowed(peer));
-    let signed_on = match pages.signed_on(&headers, query.raw("user")).await {
-        Ok(signed_on) => signed_on.filter(|_| has_account_page),
+    let signed_on = match peer {
+        Some(client) if has_account_page => pages.signed_on(&headers, query.raw("user"), client).await,
+        _ => Ok(None),
+    };
+    let signed_on = match signed_on {
+        Ok(signed_on) => signed_on,
         Err(error) if error.is_unavailable() => None,
         Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
     };
@@ -176,8 +180,8 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 
 impl ChatPages {
     /// The login that this browser has, unless the link is for another user.
-    async fn signed_on(&self, headers: &HeaderMap, wanted: &str) -> Result<Option<SignedOn>, OpsError> {
-        let user = self_service::user(&self.self_service, self.channel, headers).await?;
+    async fn signed_on(&self, headers: &HeaderMap, wanted: &str, client: IpAddr) -> Result<Option<SignedOn>, OpsError> {
+        let user = self_service::user(&self.self_service, self.channel, headers, client).await?;
         let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {
             return Ok(None);
         };

@@ -186,7 +186,7 @@ impl InvitePages {
         let password = Password::new(form.raw("password").to_owned());
         let (done, heading, contact) = match invitation.info.purpose {
             InvitationFor::Password => {
-                let done = invitations.set_password(token, &password).await;
+                let done = invitations.set_password(token, &password, client).await;
                 (
                     done.map(|address| (address, false)),
                     t("Your new password is set"),

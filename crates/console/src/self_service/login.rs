@@ -64,7 +64,12 @@ pub(super) async fn log_in(visit: Visit) -> Answer {
 /// Takes the ticket with which the console has led a browser to the chat page.
 pub(super) async fn redeem_ticket(visit: Visit) -> Answer {
     let token = match Token::read(visit.fields.raw("ticket")) {
-        Some(ticket) => visit.ops().redeem_ticket(&ticket, visit.user().await?.as_ref()).await?,
+        Some(ticket) => {
+            visit
+                .ops()
+                .redeem_ticket(&ticket, visit.user().await?.as_ref(), visit.client)
+                .await?
+        }
         None => None,
     };
     let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), visit.pages.channel));
@@ -93,7 +98,10 @@ pub(super) async fn signed_on(visit: Visit) -> Answer {
     if let Some(before) = visit.user().await? {
         visit.ops().log_out(&before).await?;
     }
-    let token = visit.ops().sign_on(&arrival.source, &arrival.person).await?;
+    let token = visit
+        .ops()
+        .sign_on(&arrival.source, &arrival.person, visit.client)
+        .await?;
     Ok(cookies::with(
         Cookie::SignOn.unset(visit.pages.channel),
         visit.enter(&token, &arrival.next),

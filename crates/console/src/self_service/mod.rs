@@ -98,13 +98,18 @@ pub(crate) async fn check(State(channel): State<Channel>, request: Request, next
 }
 
 /// The user whose login a request has.
-pub(crate) async fn user(ops: &SelfService, channel: Channel, headers: &HeaderMap) -> Result<Option<User>, OpsError> {
+pub(crate) async fn user(
+    ops: &SelfService,
+    channel: Channel,
+    headers: &HeaderMap,
+    client: IpAddr,
+) -> Result<Option<User>, OpsError> {
     match Cookie::User
         .read(headers, channel)
         .and_then(Token::read)
         .filter(|_| ops.is_enabled())
     {
-        Some(token) => ops.find(token).await,
+        Some(token) => ops.find(token, client).await,
         None => Ok(None),
     }
 }
@@ -183,7 +188,7 @@ impl Visit {
     }
 
     async fn user(&self) -> Result<Option<User>, OpsError> {
-        user(self.ops(), self.pages.channel, &self.parts.headers).await
+        user(self.ops(), self.pages.channel, &self.parts.headers, self.client).await
     }
 
     /// The look of the host at this address.

@@ -38,7 +38,6 @@ impl Startup<'_> {
         }));
         let for_users = store.settings.live_from(|values| SelfServiceSettings {
             allows_password_change: values.read::<features::Settings>().registration.password_change,
-            allowed: values.read::<c2s::Settings>().allowed,
             ..values.read()
         });
         let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));

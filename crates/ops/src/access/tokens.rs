@@ -5,7 +5,10 @@
 
 use std::net::IpAddr;
 
-use auth::LoginKind;
+use auth::{
+    LoginKind,
+    admission::{Denial, EntryPoint, Subject},
+};
 use protocol::Jid;
 use storage::{ApiToken, ApiTokenAdded, ApiTokens, IntegrationKind};
 
@@ -254,6 +257,9 @@ pub enum TokenError {
     /// An unknown token, after many others from this address.
     #[error("too many wrong tokens came from this address; try again in an hour")]
     TooManyAttempts,
+    /// The client was not admitted.
+    #[error(transparent)]
+    Denied(#[from] Denial),
     /// The database failed.
     #[error(transparent)]
     Failed(OpsError),
@@ -264,9 +270,21 @@ impl Services {
     /// wrong ones came from the same address.
     ///
     /// # Errors
-    /// If the token is not valid.
+    /// If the token is not valid, or the client is not admitted.
     #[crate::boxed]
     pub async fn token_actor(&self, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
+        self.token_actor_at(EntryPoint::Rest, text, from).await
+    }
+
+    /// [`Self::token_actor`] with the barriers of `entry`.
+    #[crate::boxed]
+    pub(crate) async fn token_actor_at(
+        &self,
+        entry: EntryPoint,
+        text: &str,
+        from: IpAddr,
+    ) -> Result<Actor, TokenError> {
+        let arrival = self.authenticator.arrive(entry, from)?;
         let failed = |error: storage::StorageError| TokenError::Failed(error.into());
         let scoped = text
             .strip_prefix(SCOPED_PREFIX)
@@ -285,14 +303,11 @@ impl Services {
         };
         // The token was correct once, so this does not count as an attack.
         let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Wrong)?;
+        let grant = arrival
+            .admit(Subject::account(&jid, token.is_locked), (jid.clone(), role))
+            .await?;
         self.storage.api_tokens().touch(&token).await.map_err(failed)?;
-        Ok(Actor::Token {
-            name: token.name,
-            jid,
-            role,
-            address: Some(from),
-            ends_at: token.expires_at,
-        })
+        Ok(Actor::program(&grant, token.name, token.expires_at))
     }
 
     /// Whether the token of an actor still has the same rights, for a request that lasts.

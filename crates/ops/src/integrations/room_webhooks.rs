@@ -1,7 +1,11 @@
 //! Webhooks of rooms: secret addresses at which monitoring and build tools post.
 
+use std::net::IpAddr;
+
+use auth::admission::{EntryPoint, Grant, Subject};
 use protocol::{Element, Jid, MessageType, Stanza, ns, stream::is_character};
 use router::Account;
+use storage::{Host, WebhookRoom};
 
 use super::send::{as_post, send};
 use crate::{
@@ -185,10 +189,41 @@ impl Command for RemoveRoomWebhook {
     }
 }
 
-/// Post a text to the room whose webhook has this secret. The server runs it for whoever knows the secret.
+impl Services {
+    /// Admits a request to a room webhook. `secret` is the last part of its URL.
+    ///
+    /// # Errors
+    /// [`OpsError::NoIntegration`] if the secret is unknown or its host is disabled; also if the address has too many
+    /// pending requests, or the database fails.
+    #[crate::boxed]
+    pub async fn admit_room_webhook(&self, secret: &str, from: IpAddr) -> Result<Grant<(WebhookRoom, Host)>, OpsError> {
+        let arrival = self
+            .authenticator
+            .arrive(EntryPoint::RoomWebhook, from)
+            .map_err(|_| OpsError::TooFast)?;
+        let hash = Token::read(secret).ok_or_else(unknown)?.webhook_hash();
+        let webhook = self.storage.rooms().find_webhook(&hash).await?.ok_or_else(unknown)?;
+        let hosts = self.storage.hosts().list().await?;
+        let host = hosts
+            .into_iter()
+            .find(|host| host.id == webhook.service.host)
+            .ok_or_else(unknown)?;
+        let domain = host.domain.clone();
+        arrival
+            .admit(Subject::host(&domain), (webhook, host))
+            .await
+            .map_err(|_| unknown())
+    }
+}
+
+fn unknown() -> OpsError {
+    OpsError::NoIntegration(String::new())
+}
+
+/// Post a text to the room of a webhook. The server runs it for whoever knows the secret.
 pub struct PostToRoom {
-    /// The last part of the webhook's address.
-    pub secret: String,
+    /// The result of [`Services::admit_room_webhook`].
+    pub grant: Grant<(WebhookRoom, Host)>,
     /// The text. Characters that XML cannot have are left out, such as those of a terminal's colours.
     pub text: String,
 }
@@ -200,17 +235,8 @@ impl Operation for PostToRoom {
     type Output = ();
 
     async fn run(mut self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (unknown, router) = (
-            || OpsError::NoIntegration(String::new()),
-            cx.router.as_ref().ok_or(OpsError::NoServer)?,
-        );
-        let hash = Token::read(&self.secret).ok_or_else(unknown)?.webhook_hash();
-        let webhook = cx.storage.rooms().find_webhook(&hash).await?.ok_or_else(unknown)?;
-        let hosts = cx.storage.hosts().list().await?;
-        let host = hosts
-            .iter()
-            .find(|host| host.id == webhook.service.host && host.disabled_at.is_none());
-        let host = host.ok_or_else(unknown)?;
+        let router = cx.router.as_ref().ok_or(OpsError::NoServer)?;
+        let (webhook, host) = &*self.grant;
         let (domain, _) = domains_of(cx, host)
             .find(|(_, service)| *service == webhook.service)
             .ok_or_else(unknown)?;

@@ -3,7 +3,10 @@
 use std::{net::IpAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
-use auth::{Applicant, Authenticator, InvitationToken, LoginKind, RegistrationError};
+use auth::{
+    Applicant, Authenticator, InvitationToken, RegistrationError,
+    admission::{EntryPoint, Subject},
+};
 use protocol::{
     Element, Jid, ns,
     stream::tree,
@@ -118,13 +121,12 @@ impl Invitations {
         password: &Password,
         from: IpAddr,
     ) -> Result<(String, bool), OpsError> {
+        let arrival = self.authenticator.arrive(EntryPoint::Invitation, from)?;
         let (token, invitation) = self.found(token).await?;
         if invitation.purpose != InvitationPurpose::Account {
             return Err(OpsError::NoInvitation);
         }
-        if self.authenticator.is_address_blocked(LoginKind::Xmpp, from) {
-            return Err(OpsError::TooManyTries);
-        }
+        let grant = arrival.admit(Subject::host(&invitation.domain), token.hash()).await?;
         let is_unprintable = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
         if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
             return Err(OpsError::Field(text!(
@@ -134,13 +136,12 @@ impl Invitations {
         }
         let name = invitation.localpart.as_deref().unwrap_or_else(|| name.trim());
         let (jid, _) = account_address(&format!("{name}@{}", invitation.domain))?;
-        let token_hash = token.hash();
         let applicant = Applicant {
             host: invitation.host,
             jid: &jid,
             password: password.reveal(),
             address: from,
-            invitation: Some((&token_hash, &invitation)),
+            invitation: Some((&*grant, &invitation)),
         };
         let prepared = self.authenticator.prepare_registration(applicant).await;
         let registered = prepared.map_err(refusal)?.complete().await.map_err(refusal)?;
@@ -152,13 +153,23 @@ impl Invitations {
     /// links for a new password then end, and so do all its sessions.
     ///
     /// # Errors
-    /// If the link is not valid, or the password cannot be used.
+    /// If the link is not valid, the account is not admitted, or the password cannot be used.
     #[crate::boxed]
-    pub async fn set_password(&self, token: &str, password: &Password) -> Result<String, OpsError> {
+    pub async fn set_password(&self, token: &str, password: &Password, from: IpAddr) -> Result<String, OpsError> {
+        let arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.found(token).await?;
         let (InvitationPurpose::Password, Some((account, address))) = (invitation.purpose, invitation.account) else {
             return Err(OpsError::NoInvitation);
         };
+        let (jid, _) = account_address(&address)?;
+        let stored = self
+            .storage
+            .accounts()
+            .get(account)
+            .await?
+            .ok_or(OpsError::NoInvitation)?;
+        let subject = Subject::account(&jid, stored.is_locked(self.storage.now()));
+        let grant = arrival.admit(subject, account).await?;
         let is_administrator = self.storage.administrators().role(account).await?.is_some();
         let name = address.split('@').next().unwrap_or_default();
         self.authenticator
@@ -166,7 +177,7 @@ impl Invitations {
         let token_hash = token.hash();
         let changed = self
             .authenticator
-            .change_password_with_link(account, &token_hash, password.reveal());
+            .change_password_with_link(&grant, &token_hash, password.reveal());
         if !changed.await? {
             return Err(OpsError::NoInvitation);
         }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use auth::admission::{AllowedNetworks, EntryPoint};
 use transport::Network;
 
 use crate::{Actor, logins::ConsoleSettings};
@@ -19,7 +20,11 @@ impl ConsoleSettings {
 }
 
 fn is_allowed(allowed: &[Network], from: IpAddr) -> bool {
-    allowed.is_empty() || from.to_canonical().is_loopback() || allowed.iter().any(|network| network.contains(from))
+    let networks = AllowedNetworks {
+        administrators: allowed.to_vec(),
+        ..AllowedNetworks::default()
+    };
+    networks.allows(EntryPoint::ConsoleCookie, from)
 }
 
 /// Checks whether a change of `console.allowed` would lock out the actor who makes it. Returns the actor's address in

@@ -4,7 +4,10 @@
 use auth::totp;
 use std::net::IpAddr;
 
-use auth::LoginKind;
+use auth::{
+    LoginKind,
+    admission::{EntryPoint, Grant, Subject},
+};
 use protocol::{Jid, sasl::FailureCondition};
 use storage::AccountId;
 use text::{Text, Translatable, text};
@@ -26,8 +29,10 @@ impl Logins {
     #[crate::boxed]
     pub async fn log_in(&self, address: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
         let parts = self.split_address(address).await?;
-        let account = self.check_administrator(&parts, password, from).await?;
-        self.enter_or_wait(account, from).await
+        let grant = self
+            .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
+            .await?;
+        self.enter_or_wait(&grant).await
     }
 
     /// Checks the password of an administrator for one request of a program. Returns the bare JID and the role.
@@ -36,9 +41,12 @@ impl Logins {
         address: &str,
         password: &Password,
         from: IpAddr,
-    ) -> Result<(Jid, Role), LoginError> {
+    ) -> Result<Grant<(Jid, Role)>, LoginError> {
         let parts = self.split_address(address).await?;
-        let account = self.check_administrator(&parts, password, from).await?;
+        let grant = self
+            .check_administrator(EntryPoint::OpenfirePassword, &parts, password, from)
+            .await?;
+        let account = *grant;
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         let jid = Jid::from_parts(Some(&parts.0), &parts.1, None).ok();
         let role = match self.storage.administrators().role(account).await.map_err(unavailable)? {
@@ -55,14 +63,17 @@ impl Logins {
             }
             None => None,
         };
-        jid.zip(role).ok_or(LoginError::Wrong)
+        let caller = jid.zip(role).ok_or(LoginError::Wrong)?;
+        Ok(grant.map(|_| caller))
     }
 
     /// Starts a login, or asks for a code if the account has a second factor.
-    pub(super) async fn enter_or_wait(&self, account: AccountId, from: IpAddr) -> Result<LoginStep, LoginError> {
+    pub(super) async fn enter_or_wait(&self, grant: &Grant<AccountId>) -> Result<LoginStep, LoginError> {
+        let account = **grant;
+        let from = grant.address();
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
-            let (token, actor) = self.enter(account, from).await?;
+            let (token, actor) = self.enter(grant).await?;
             return Ok(LoginStep::In(token, actor));
         }
         let token = Token::new();
@@ -78,13 +89,17 @@ impl Logins {
     /// If no login waits with this token, the code is wrong, or there were too many attempts.
     #[crate::boxed]
     pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
+        let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
         let sessions = self.storage.console_sessions();
         let waiting = sessions.find_waiting(&token.hash()).await.map_err(unavailable)?;
         let (account, local, domain) = waiting.ok_or(LoginError::TooLate)?;
+        let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::TooLate)?;
+        // `enter` reads the current lock and role, and admits the new cookie with them.
+        let grant = arrival.admit(Subject::authenticated(&jid).owner(true), account).await?;
         self.check_code(account, &(local, domain), code, from).await?;
         // If two requests use the same token at once, only one succeeds.
         if sessions.remove_waiting(&token.hash()).await.map_err(unavailable)? {
-            self.enter(account, from).await
+            self.enter(&grant).await
         } else {
             Err(LoginError::TooLate)
         }
@@ -115,7 +130,10 @@ impl Logins {
         from: IpAddr,
     ) -> Result<(), LoginError> {
         let parts = self.split_address(&actor.to_string()).await?;
-        let account = self.check_administrator(&parts, password, from).await?;
+        let grant = self
+            .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
+            .await?;
+        let account = *grant;
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_some_and(|factor| factor.confirmed_at.is_some()) {
             self.check_code(account, &parts, code, from).await?;
@@ -127,19 +145,21 @@ impl Logins {
             .map_err(unavailable)
     }
 
-    /// Checks the password and returns the account if it has a role.
+    /// Checks the password and admits the account if it has a role.
     async fn check_administrator(
         &self,
+        entry: EntryPoint,
         (local, domain): &(String, String),
         password: &Password,
         from: IpAddr,
-    ) -> Result<AccountId, LoginError> {
+    ) -> Result<Grant<AccountId>, LoginError> {
+        let arrival = self.authenticator.arrive(entry, from)?;
         let proven = self
             .authenticator
             .check_password(domain, local, password.reveal(), from)
             .await;
         let account = match proven {
-            Ok(authenticated) => authenticated.account_id,
+            Ok(authenticated) => authenticated.account_id.zip(Some(authenticated.jid)),
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => {
                 let is_blocked = self.authenticator.is_address_blocked(LoginKind::Console, from);
                 let why = match failure.text {
@@ -152,15 +172,19 @@ impl Logins {
             Err(_) => None,
         };
         let role = match account {
-            Some(account) => self.storage.administrators().role(account).await.map_err(unavailable)?,
+            Some((account, _)) => self.storage.administrators().role(account).await.map_err(unavailable)?,
             None => None,
         };
         match (account, role) {
-            (Some(account), Some(_)) => match self.storage.administrators().needs_sign_on(account).await {
+            (Some((account, jid)), Some(role)) => match self.storage.administrators().needs_sign_on(account).await {
                 Ok(true) => Err(LoginError::NotNow(text!(
                     "your role comes from single sign-on, so log in with single sign-on"
                 ))),
-                answer => answer.map(|_| account).map_err(unavailable),
+                Ok(false) => {
+                    let subject = Subject::authenticated(&jid).owner(role == storage::Role::Owner);
+                    Ok(arrival.admit(subject, account).await?)
+                }
+                Err(error) => Err(unavailable(error)),
             },
             _ => {
                 self.record_failed_login(local, domain, from).await;
@@ -221,7 +245,9 @@ impl Logins {
         self.failed.record_failure(from, &target, self.storage.now()).await;
     }
 
-    async fn enter(&self, account: AccountId, from: IpAddr) -> Result<(Token, Actor), LoginError> {
+    async fn enter(&self, grant: &Grant<AccountId>) -> Result<(Token, Actor), LoginError> {
+        let account = **grant;
+        let from = grant.address();
         let token = Token::new();
         let sessions = self.storage.console_sessions();
         let added = sessions

@@ -25,9 +25,13 @@ mod token;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use auth::Authenticator;
+use auth::{
+    Authenticator,
+    admission::{Denial, EntryPoint, Grant, Subject},
+};
 use jiff::Timestamp;
 use limits::KeyedRate;
+use protocol::Jid;
 use setting::{Check, Choice, Properties, StaticText};
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
@@ -38,7 +42,7 @@ use failed::FailedLogins;
 pub(crate) use access::address_blocked;
 pub use install::{CheckResults, Configured, Finding, Install, Written};
 pub(crate) use recovery::code as random_code;
-pub use setup::{Applied, Setup, SetupInfo};
+pub use setup::{Applied, Setup, SetupInfo, SetupToken};
 pub(crate) use sign_on::SIGN_ONS;
 pub use token::Token;
 
@@ -163,6 +167,8 @@ pub enum LoginError {
     TooLate,
     /// Logins are not possible now, whatever the password. The value is the reason.
     NotNow(Text),
+    /// The client was not admitted.
+    Denied(#[from] Denial),
 }
 
 impl Translatable for LoginError {
@@ -173,6 +179,7 @@ impl Translatable for LoginError {
             Self::WrongCode => text!("this code is wrong, or has been used: wait for the next one"),
             Self::TooLate => text!("this took too long: enter your password again"),
             Self::NotNow(why) => why.clone(),
+            Self::Denied(denial) => denial.text(),
         }
     }
 }
@@ -200,24 +207,30 @@ impl Logins {
         }
     }
 
-    /// Finds the login with this token. `is_use` counts as activity and extends the login.
+    /// Finds the login with this token. `is_use` counts as activity and extends the login. `None` also if the
+    /// login is not admitted from this address.
     ///
     /// # Errors
-    /// If the database fails.
+    /// If the address is refused, or the database fails.
     #[crate::boxed]
     pub async fn find(&self, token: &Token, from: IpAddr, is_use: bool) -> Result<Option<Login>, OpsError> {
+        let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
         let hash = token.hash();
         let sessions = self.storage.console_sessions();
         let Some(session) = sessions.find(&hash, self.limits()).await? else {
             return Ok(None);
         };
-        if session.is_locked {
+        let Ok(jid) = Jid::from_parts(Some(&session.localpart), &session.domain, None) else {
             return Ok(None);
-        }
+        };
+        let subject = Subject::account(&jid, session.is_locked).owner(session.role == storage::Role::Owner);
+        let Ok(session) = arrival.admit(subject, session).await else {
+            return Ok(None);
+        };
         if is_use {
             sessions.touch(&hash, &session).await?;
         }
-        let Some(actor) = actor(&session, from) else {
+        let Some(actor) = actor(&session, jid) else {
             return Ok(None);
         };
         let settings = self.settings.load();
@@ -297,18 +310,17 @@ impl Logins {
     }
 }
 
-fn actor(session: &ConsoleSession, from: IpAddr) -> Option<Actor> {
+fn actor(session: &Grant<ConsoleSession>, jid: Jid) -> Option<Actor> {
     let role = match (session.role, &session.host) {
         (storage::Role::Owner, _) => Role::Owner,
         (storage::Role::Host(_), Some(domain)) => Role::Host(domain.clone()),
         (storage::Role::Host(_), None) => return None,
         (storage::Role::ReadOnly, _) => Role::ReadOnly,
     };
-    let jid = format!("{}@{}", session.localpart, session.domain).parse().ok()?;
     Some(Actor::Account {
         jid,
         role,
-        address: Some(from),
+        address: Some(session.address()),
     })
 }
 

@@ -1,8 +1,12 @@
 //! Set-up of a new server: domain, database and first administrator. It needs the token from the server's terminal, and
 //! ends with the first administrator.
 
-use std::{net::Ipv4Addr, sync::Arc};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
 
+use auth::admission::{EntryPoint, Grant, Subject};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
 use protocol::Jid;
@@ -31,6 +35,10 @@ pub struct Setup {
     instance_id: String,
     chosen: Arc<Mutex<Chosen>>,
 }
+
+/// The credential of a client that has presented the setup token.
+#[derive(Debug, Clone, Copy)]
+pub struct SetupToken(());
 
 /// Choices that are not in effect yet.
 #[derive(Clone, Default)]
@@ -95,13 +103,15 @@ impl Setup {
         Ok(!self.services.storage.administrators().is_any().await?)
     }
 
-    /// Checks the token.
+    /// Exchanges the token for the grant that every setup step requires.
     ///
     /// # Errors
-    /// If the token is wrong.
-    pub fn check(&self, token: &str) -> Result<(), OpsError> {
+    /// If the address is refused or the token is wrong.
+    #[crate::boxed]
+    pub async fn admit(&self, token: &str, from: IpAddr) -> Result<Grant<SetupToken>, OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::Setup, from)?;
         if bool::from(token.trim().as_bytes().ct_eq(self.token.as_bytes())) {
-            return Ok(());
+            return Ok(arrival.admit(Subject::default(), SetupToken(())).await?);
         }
         tracing::warn!("setup was tried with a wrong token");
         Err(OpsError::WrongToken)
@@ -144,20 +154,18 @@ impl Setup {
     /// Checks names, ports and certificate of a domain.
     ///
     /// # Errors
-    /// If the token is wrong, or the domain is not valid.
+    /// If the domain is not valid.
     #[crate::boxed]
-    pub async fn check_domain(&self, token: &str, domain: &str) -> Result<Vec<Finding>, OpsError> {
-        self.check(token)?;
+    pub async fn check_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<Vec<Finding>, OpsError> {
         Ok(self.install.check_domain(&prepared(domain)?).await)
     }
 
     /// Chooses the domain, and returns it in prepared form. [`Setup::apply`] puts it into effect.
     ///
     /// # Errors
-    /// If the token is wrong, the domain is not valid, or the configuration fixes another one.
+    /// If the domain is not valid, or the configuration fixes another one.
     #[crate::boxed]
-    pub async fn choose_domain(&self, token: &str, domain: &str) -> Result<String, OpsError> {
-        self.check(token)?;
+    pub async fn choose_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<String, OpsError> {
         let domain = prepared(domain)?;
         let domains = self.domains().await?;
         if domains.contains(&domain) {
@@ -175,24 +183,24 @@ impl Setup {
     }
 
     /// Connects to a database as a test.
-    ///
-    /// # Errors
-    /// If the token is wrong.
     #[crate::boxed]
-    pub async fn try_database(&self, token: &str, url: &str) -> Result<Vec<Finding>, OpsError> {
-        self.check(token)?;
-        Ok(self.install.try_database(url).await)
+    pub async fn try_database(&self, _grant: &Grant<SetupToken>, url: &str) -> Vec<Finding> {
+        self.install.try_database(url).await
     }
 
     /// Chooses a new database, or none to keep the present one. [`Setup::apply`] puts it into effect. Accounts are not
     /// copied: if there are any, `leaves_accounts` confirms that they may stay behind.
     ///
     /// # Errors
-    /// If the token is wrong, the database is not supported, the configuration fixes another one, or accounts would stay
+    /// If the database is not supported, the configuration fixes another one, or accounts would stay
     /// behind without a confirmation.
     #[crate::boxed]
-    pub async fn choose_database(&self, token: &str, url: Option<&str>, leaves_accounts: bool) -> Result<(), OpsError> {
-        self.check(token)?;
+    pub async fn choose_database(
+        &self,
+        _grant: &Grant<SetupToken>,
+        url: Option<&str>,
+        leaves_accounts: bool,
+    ) -> Result<(), OpsError> {
         if let Some(url) = url {
             if let Some(by) = self.install.configured().database_by {
                 return Err(OpsError::Fixed {
@@ -226,10 +234,9 @@ impl Setup {
     /// Puts the choices into effect. Restarts the server if they differ from the present configuration.
     ///
     /// # Errors
-    /// If the token is wrong, there is an administrator, or the database fails.
+    /// If there is an administrator, or the database fails.
     #[crate::boxed]
-    pub async fn apply(&self, token: &str) -> Result<Applied, OpsError> {
-        self.check(token)?;
+    pub async fn apply(&self, _grant: &Grant<SetupToken>) -> Result<Applied, OpsError> {
         if !self.is_open().await? {
             return Err(OpsError::AlreadySetUp);
         }
@@ -263,10 +270,14 @@ impl Setup {
     /// Creates the first owner. If two requests come at once, only one succeeds.
     ///
     /// # Errors
-    /// If the token is wrong, there is an administrator, or the account cannot be made.
+    /// If there is an administrator, or the account cannot be made.
     #[crate::boxed]
-    pub async fn make_owner(&self, token: &str, address: &str, password: &Password) -> Result<(), OpsError> {
-        self.check(token)?;
+    pub async fn make_owner(
+        &self,
+        _grant: &Grant<SetupToken>,
+        address: &str,
+        password: &Password,
+    ) -> Result<(), OpsError> {
         let actor = actor();
         self.services
             .audit

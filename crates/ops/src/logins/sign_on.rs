@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, time::Instant};
 
+use auth::admission::{EntryPoint, Subject, on_behalf_of};
 use limits::{Bound, Limit, Rate, Unit};
 use sources::{Attempt, SignedOn, SourceError};
 use text::{Translatable, text};
@@ -33,7 +34,7 @@ impl Services {
             .sign_ons
             .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
         allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
-        self.sources.finish_sign_on(attempt, query).await
+        on_behalf_of(from, self.sources.finish_sign_on(attempt, query)).await
     }
 
     /// Whether an administrator proves their identity at a provider of single sign-on, and not by a password.
@@ -65,7 +66,7 @@ impl Logins {
     /// administrator, and that needs no code, it is confirmed instead.
     ///
     /// # Errors
-    /// If the person has no role, or the database fails.
+    /// If the person has no role or is not admitted, or the database fails.
     #[crate::boxed]
     pub async fn sign_on(
         &self,
@@ -73,12 +74,16 @@ impl Logins {
         present: Option<Token>,
         from: IpAddr,
     ) -> Result<LoginStep, LoginError> {
+        let arrival = self.authenticator.arrive(EntryPoint::ConsoleSso, from)?;
         if !person.has_role {
             self.failed
                 .record_failure(from, person.jid.as_str(), self.storage.now())
                 .await;
             return Err(LoginError::NoRole(person.jid.to_string()));
         }
+        // `find` reads the role, and refuses everybody but owners at a disabled host.
+        let subject = Subject::account(&person.jid, person.account.is_locked(self.storage.now())).owner(true);
+        let grant = arrival.admit(subject, person.account.id).await?;
         let login = match &present {
             Some(token) => self
                 .find(token, from, true)
@@ -89,7 +94,7 @@ impl Logins {
         let login = login.filter(|login| login.actor.to_string() == person.jid.as_str() && !login.has_second_factor);
         let step = match present.zip(login) {
             Some((token, login)) => LoginStep::In(token, login.actor),
-            None => self.enter_or_wait(person.account.id, from).await?,
+            None => self.enter_or_wait(&grant).await?,
         };
         if let LoginStep::In(token, _) = &step {
             // A provider that lets an open browser through has not seen a proof now. It tells no time if somebody has

@@ -11,7 +11,10 @@ mod rooms;
 
 use std::net::IpAddr;
 
-use auth::LoginKind;
+use auth::{
+    LoginKind,
+    admission::{Denial, EntryPoint, Grant, Subject},
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use protocol::{Jid, jid::escaping};
 use setting::{Check, Choice, Properties};
@@ -91,8 +94,19 @@ pub enum Refusal {
     Browser,
     /// The address has tried too often.
     Blocked,
+    /// The client was not admitted.
+    Denied(Denial),
     /// The database has failed.
     Failed(OpsError),
+}
+
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Busy | Denial::Blocked => Self::Blocked,
+            _ => Self::Denied(denial),
+        }
+    }
 }
 
 /// The proof that a request has.
@@ -110,9 +124,13 @@ impl Services {
     /// If they are not.
     #[crate::boxed]
     pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Refusal> {
+        if !self.authenticator.is_network_allowed(EntryPoint::OpenfireToken, from) {
+            return Err(Refusal::Off);
+        }
+        // Reading the settings queries the database, so it counts against the address too.
+        let _arrival = self.authenticator.arrive(EntryPoint::OpenfireToken, from)?;
         let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
-        let allowed = &settings.allowed;
-        if !settings.is_enabled || !allowed.is_empty() && !allowed.iter().any(|network| network.contains(from)) {
+        if !settings.is_enabled {
             return Err(Refusal::Off);
         }
         if settings.host.is_empty() {
@@ -137,20 +155,20 @@ impl Services {
         proof: Proof<'_>,
         from: IpAddr,
     ) -> Result<Actor, Refusal> {
-        let (jid, role) = match (proof, settings.authentication) {
+        let grant = match (proof, settings.authentication) {
             (Proof::Header(token) | Proof::Secret(token), _) if is_api_token(token) => {
-                return self.token_actor(token, from).await.map_err(|error| match error {
+                let actor = self.token_actor_at(EntryPoint::OpenfireToken, token, from).await;
+                return actor.map_err(|error| match error {
                     TokenError::Wrong => Refusal::Unauthorized,
                     TokenError::TooManyAttempts => Refusal::Blocked,
+                    TokenError::Denied(denial) => denial.into(),
                     TokenError::Failed(error) => Refusal::Failed(error),
                 });
             }
             (Proof::Header(header), Authentication::Basic) => self.check_basic(&settings.host, header, from).await?,
             (Proof::Header(secret) | Proof::Secret(secret), _) => {
                 // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
-                if self.authenticator.is_address_blocked(LoginKind::Api, from) {
-                    return Err(Refusal::Blocked);
-                }
+                let arrival = self.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
                 let is_right: bool = Sha256::digest(secret)[..]
                     .ct_eq(&Sha256::digest(&settings.secret)[..])
                     .into();
@@ -158,22 +176,15 @@ impl Services {
                     self.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
                     return Err(Refusal::Unauthorized);
                 }
-                (
-                    Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?,
-                    Role::Host(settings.host.clone()),
-                )
+                let role = Role::Host(settings.host.clone());
+                let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?;
+                arrival.admit(Subject::host(&settings.host), (jid, role)).await?
             }
         };
-        Ok(Actor::Token {
-            name: CALLER.to_owned(),
-            jid,
-            role,
-            address: Some(from),
-            ends_at: None,
-        })
+        Ok(Actor::program(&grant, CALLER.to_owned(), None))
     }
 
-    async fn check_basic(&self, host: &str, header: &str, from: IpAddr) -> Result<(Jid, Role), Refusal> {
+    async fn check_basic(&self, host: &str, header: &str, from: IpAddr) -> Result<Grant<(Jid, Role)>, Refusal> {
         let encoded = header
             .split_once(' ')
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
@@ -196,6 +207,7 @@ impl Services {
             .check_program(&address, &Password::new(password.to_owned()), from)
             .await;
         checked.map_err(|error| match error {
+            LoginError::Denied(denial) => denial.into(),
             LoginError::NotNow(_) => Refusal::Blocked,
             _ => Refusal::Unauthorized,
         })

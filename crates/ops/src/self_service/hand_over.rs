@@ -5,6 +5,8 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use auth::admission::{EntryPoint, Subject};
+use protocol::Jid;
 use storage::DevicePassword;
 
 use super::{SelfService, User};
@@ -42,9 +44,15 @@ impl SelfService {
     /// if the browser's `present` login opens the chat page for this account already.
     ///
     /// # Errors
-    /// If the database fails.
+    /// If the account is not admitted, or the database fails.
     #[crate::boxed]
-    pub async fn redeem_ticket(&self, ticket: &Token, present: Option<&User>) -> Result<Option<Token>, OpsError> {
+    pub async fn redeem_ticket(
+        &self,
+        ticket: &Token,
+        present: Option<&User>,
+        from: IpAddr,
+    ) -> Result<Option<Token>, OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::ChatTicket, from)?;
         let (accounts, hash) = (self.services.storage.accounts(), ticket.ticket_hash());
         let Some(found) = accounts.user_session(&hash).await? else {
             return Ok(None);
@@ -55,20 +63,26 @@ impl SelfService {
         if !accounts.remove_user_session(&hash).await? || has_chat {
             return Ok(None);
         }
-        let account = (account.id, account.credentials_version);
-        self.start_login(account, Some(DevicePassword::OWN_SOURCE))
+        let Ok(jid) = Jid::from_parts(Some(&account.localpart), &found.domain, None) else {
+            return Ok(None);
+        };
+        let subject = Subject::account(&jid, account.is_locked(self.services.now()));
+        let grant = arrival
+            .admit(subject, (account.id, account.credentials_version))
+            .await?;
+        self.start_login(grant, Some(DevicePassword::OWN_SOURCE))
             .await
             .map(Some)
     }
 
     /// Starts a login that opens the chat page, for somebody who has just chosen this password. `None` if the account
-    /// cannot log in at the page for users from this address.
+    /// portal is off or the password is wrong.
     ///
     /// # Errors
-    /// If the account is locked, the address is blocked, or the database fails.
+    /// If the account is not admitted, or the database fails.
     #[crate::boxed]
     pub async fn hand_over(&self, address: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
-        if !self.is_enabled() || !self.is_address_allowed(from) {
+        if !self.is_enabled() {
             return Ok(None);
         }
         let (name, host) = address.split_once('@').unwrap_or_default();

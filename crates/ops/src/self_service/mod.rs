@@ -18,13 +18,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use auth::admission::{EntryPoint, Grant, Subject};
 use futures_util::{StreamExt, TryStreamExt};
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, sasl::FailureCondition};
 use setting::Properties;
 use sources::SignedOn;
 use storage::{AccountId, DevicePassword, UserSession};
-use transport::Network;
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
 
@@ -67,8 +67,6 @@ pub struct SelfServiceSettings {
     /// Whether users may change their password, as in their chat clients.
     #[default(true)]
     pub allows_password_change: bool,
-    /// Networks from which users can log in, as with their chat clients. Empty: all networks.
-    pub allowed: Vec<Network>,
 }
 
 /// The operations of the page for users.
@@ -86,7 +84,7 @@ pub struct User {
     pub jid: Jid,
     /// Token of the login.
     pub token: Token,
-    session: UserSession,
+    session: Grant<UserSession>,
 }
 
 /// All that the page shows about an account.
@@ -131,8 +129,9 @@ impl SelfService {
     /// Whether users may log in from this IP address.
     #[must_use]
     pub fn is_address_allowed(&self, from: IpAddr) -> bool {
-        let allowed = &self.settings.load().allowed;
-        allowed.is_empty() || allowed.iter().any(|network| network.contains(from))
+        self.services
+            .authenticator
+            .is_network_allowed(EntryPoint::PortalCookie, from)
     }
 
     /// Checks a password, and starts a login. An address without a domain belongs to `host`.
@@ -162,19 +161,25 @@ impl SelfService {
     /// Starts a login for somebody who has signed on at the provider `source`.
     ///
     /// # Errors
-    /// If the database fails.
+    /// If the person is not admitted, or the database fails.
     #[crate::boxed]
-    pub async fn sign_on(&self, source: &str, SignedOn { account, .. }: &SignedOn) -> Result<Token, OpsError> {
-        self.start_login((account.id, account.credentials_version), Some(source))
-            .await
+    pub async fn sign_on(&self, source: &str, person: &SignedOn, from: IpAddr) -> Result<Token, OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::PortalSso, from)?;
+        let account = &person.account;
+        let subject = Subject::account(&person.jid, account.is_locked(self.services.now()));
+        let grant = arrival
+            .admit(subject, (account.id, account.credentials_version))
+            .await?;
+        self.start_login(grant, Some(source)).await
     }
 
-    /// Finds the login with this token.
+    /// Finds the login with this token. `None` also if a login rule refuses it from this address.
     ///
     /// # Errors
-    /// If the database fails.
+    /// If the address is refused, or the database fails.
     #[crate::boxed]
-    pub async fn find(&self, token: Token) -> Result<Option<User>, OpsError> {
+    pub async fn find(&self, token: Token, from: IpAddr) -> Result<Option<User>, OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::PortalCookie, from)?;
         let providers = self.services.sources.providers();
         let has_provider = |session: &UserSession| {
             let is_offered = |name: &str| {
@@ -190,10 +195,15 @@ impl SelfService {
             .accounts()
             .user_session(&token.user_hash())
             .await?;
-        Ok(session.filter(has_provider).and_then(|session| {
-            let jid = Jid::from_parts(Some(&session.account.localpart), &session.domain, None).ok()?;
-            Some(User { jid, token, session })
-        }))
+        let Some(session) = session.filter(has_provider) else {
+            return Ok(None);
+        };
+        let Ok(jid) = Jid::from_parts(Some(&session.account.localpart), &session.domain, None) else {
+            return Ok(None);
+        };
+        let subject = Subject::account(&jid, session.account.is_locked(self.services.now()));
+        let admitted = arrival.admit(subject, session).await;
+        Ok(admitted.ok().map(|session| User { jid, token, session }))
     }
 
     /// Ends a login, and the chat in the same browser.
@@ -276,14 +286,23 @@ impl SelfService {
         name: &str,
         password: &Password,
         from: IpAddr,
-    ) -> Result<Option<(AccountId, i64)>, OpsError> {
+    ) -> Result<Option<Grant<(AccountId, i64)>>, OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::PortalPassword, from)?;
         match self
             .services
             .authenticator
             .check_user_password(host, name, password.reveal(), from)
             .await
         {
-            Ok(login) => Ok(login.account_id.map(|account| (account, login.credentials_version))),
+            Ok(login) => {
+                let Some(account) = login.account_id else {
+                    return Ok(None);
+                };
+                let subject = Subject::authenticated(&login.jid);
+                Ok(Some(
+                    arrival.admit(subject, (account, login.credentials_version)).await?,
+                ))
+            }
             // It would tell that the name is not one of this server's own accounts.
             Err(failure) if failure == auth::no_source_answer() => Ok(None),
             Err(failure) => match failure.condition {
@@ -305,7 +324,8 @@ impl SelfService {
         }
     }
 
-    async fn start_login(&self, account: (AccountId, i64), source: Option<&str>) -> Result<Token, OpsError> {
+    async fn start_login(&self, grant: Grant<(AccountId, i64)>, source: Option<&str>) -> Result<Token, OpsError> {
+        let account = *grant;
         let (token, lasts) = (Token::new(), source.map_or(PASSWORD_LOGIN_LASTS, |_| SIGN_ON_LASTS));
         let (accounts, expires_at) = (
             self.services.storage.accounts(),

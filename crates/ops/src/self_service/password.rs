@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use auth::admission::Grant;
 use limits::{Bound, Limit, Rate, Unit};
 use protocol::Jid;
 
@@ -67,7 +68,8 @@ impl SelfService {
                 "only an administrator can change passwords here"
             )));
         }
-        let version = self.confirm(user, present, from).await?;
+        let grant = self.confirm(user, present, from).await?;
+        let (_, version) = *grant;
         let is_administrator = storage.administrators().role(account.id).await?.is_some();
         authenticator.check_new_password(&account.localpart, new.reveal(), is_administrator)?;
         let no_device = storage::PushDevice {
@@ -82,7 +84,8 @@ impl SelfService {
             self.services.tell(user.jid.as_str(), &reminder.to_string()).await;
         }
         tracing::info!(account = %user.jid, "a user changed their password");
-        self.start_login((account.id, version), None).await
+        self.start_login(grant.map(|(account, _)| (account, version)), None)
+            .await
     }
 
     /// Sets the mail address in the vCard, which gets the link after a forgotten password. It may be empty.
@@ -203,14 +206,17 @@ impl SelfService {
         Ok(Some(card.fields.email.trim().to_owned()))
     }
 
-    /// Checks the password of a user who is logged in: somebody else may sit at the browser. Returns the version of the
-    /// credentials.
-    async fn confirm(&self, user: &User, password: &Password, from: IpAddr) -> Result<i64, OpsError> {
+    /// Checks the password of a user who is logged in: somebody else may sit at the browser. The grant has the
+    /// credential version.
+    async fn confirm(
+        &self,
+        user: &User,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<Grant<(storage::AccountId, i64)>, OpsError> {
         let checked = self
             .check_password(user.jid.domain(), &user.session.account.localpart, password, from)
             .await?;
-        checked
-            .map(|(_, version)| version)
-            .ok_or_else(|| OpsError::Refused(text!("your current password is wrong")))
+        checked.ok_or_else(|| OpsError::Refused(text!("your current password is wrong")))
     }
 }

@@ -231,12 +231,6 @@ impl ThisServer {
         }
         Ok(known)
     }
-
-    /// Whether this IP address may use the console and the API (`console.allowed`).
-    #[must_use]
-    pub fn is_address_allowed(&self, from: IpAddr) -> bool {
-        self.settings.load().is_address_allowed(from)
-    }
 }
 
 /// Whether a name, or a wildcard name as in certificates, covers this host.

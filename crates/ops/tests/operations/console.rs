@@ -77,9 +77,9 @@ impl Deref for ConsoleFixture {
 }
 
 /// A process without a configuration file.
-struct TestInstall {
+pub(crate) struct TestInstall {
     /// What fixes the database.
-    database_by: Option<String>,
+    pub(crate) database_by: Option<String>,
 }
 
 impl Install for TestInstall {
@@ -252,7 +252,11 @@ async fn set_up_needs_the_token_and_works_once() {
     let token = fixture.setup.token().to_owned();
     let make = |token: String, address: &'static str| {
         let setup = fixture.setup.clone();
-        async move { setup.make_owner(&token, address, &password("secret")).await }
+        async move {
+            setup
+                .make_owner(&setup.admit(&token, FROM).await?, address, &password("secret"))
+                .await
+        }
     };
     assert!(matches!(
         make("x".into(), "d@one.example").await,
@@ -274,18 +278,14 @@ async fn set_up_needs_the_token_and_works_once() {
 #[tokio::test]
 async fn set_up_chooses_a_domain_but_not_a_database_fixed_by_the_configuration() {
     let fixture = console_fixture().await;
-    let (setup, token) = (&fixture.setup, fixture.setup.token().to_owned());
+    let setup = &fixture.setup;
+    let token = setup.admit(setup.token(), FROM).await.unwrap();
     for text in ["", "a b", "a@b", "x/y"] {
         assert!(matches!(
             setup.choose_domain(&token, text).await,
             Err(OpsError::NoDomain(_))
         ));
     }
-    assert!(matches!(
-        setup.choose_domain("x", "chat.example").await,
-        Err(OpsError::WrongToken)
-    ));
-    assert!(matches!(setup.apply("x").await, Err(OpsError::WrongToken)));
     assert_eq!(setup.apply(&token).await.unwrap(), Applied::Holds);
     let fixed = setup.choose_database(&token, Some("postgres://db/x"), true).await;
     assert!(matches!(fixed, Err(OpsError::Fixed { .. })), "{fixed:?}");
@@ -304,7 +304,7 @@ async fn set_up_leaves_no_accounts_behind_without_a_confirmation() {
     let fixture = console_fixture().await;
     let install = Arc::new(TestInstall { database_by: None });
     let setup = Setup::new(Services::clone(&fixture), install, None);
-    let token = setup.token().to_owned();
+    let token = setup.admit(setup.token(), FROM).await.unwrap();
     assert_eq!(setup.info().await.unwrap().accounts, 3);
     let other = Some("postgres://db/x");
     let refused = setup.choose_database(&token, other, false).await;

@@ -334,8 +334,8 @@ async fn a_link_sets_one_password_when_it_is_used_twice_at_the_same_time() {
     let token = token(&links.unwrap().page);
     let passwords = [password("the first password"), password("the second password")];
     let (first, second) = tokio::join!(
-        world.invitations.set_password(&token, &passwords[0]),
-        world.invitations.set_password(&token, &passwords[1]),
+        world.invitations.set_password(&token, &passwords[0], FROM),
+        world.invitations.set_password(&token, &passwords[1], FROM),
     );
     let (valid, refused) = match first {
         Ok(_) => ("the first password", second),
@@ -366,7 +366,11 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
     let token = token(&links.page);
     let registered = world.register(&token, "juliet").await;
     assert!(matches!(registered, Err(OpsError::NoInvitation)), "{registered:?}");
-    let address = world.invitations.set_password(&token, &password("new")).await.unwrap();
+    let address = world
+        .invitations
+        .set_password(&token, &password("new"), FROM)
+        .await
+        .unwrap();
     assert_eq!(address, "a@one.example");
     let login = world
         .authenticator
@@ -374,7 +378,7 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
         .await;
     assert!(login.is_ok(), "the new password is valid");
     assert_eq!(*world.fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
-    let again = world.invitations.set_password(&token, &password("other")).await;
+    let again = world.invitations.set_password(&token, &password("other"), FROM).await;
     assert!(matches!(again, Err(OpsError::NoInvitation)), "{again:?}");
     // An invitation for an account sets nobody's password.
     let invitation = CreateInvitation {
@@ -382,6 +386,9 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
         ..new()
     };
     let invitation = world.token(&invitation).await;
-    let misused = world.invitations.set_password(&invitation, &password("mine")).await;
+    let misused = world
+        .invitations
+        .set_password(&invitation, &password("mine"), FROM)
+        .await;
     assert!(matches!(misused, Err(OpsError::NoInvitation)), "{misused:?}");
 }

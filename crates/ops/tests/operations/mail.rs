@@ -240,7 +240,11 @@ async fn a_forgotten_password_is_reset_by_mail_but_not_that_of_an_administrator(
         .next()
         .unwrap();
     let new = crate::password("a new and long one");
-    fixture.invitations.set_password(token, &new).await.unwrap();
+    fixture
+        .invitations
+        .set_password(token, &new, [192, 0, 2, 7].into())
+        .await
+        .unwrap();
     users.log_in("one.example", "a", &new, from).await.unwrap();
 
     // A login with a token is for chat only, but can change the address in the vCard.

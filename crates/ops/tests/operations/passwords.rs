@@ -104,8 +104,9 @@ async fn the_first_administrator_needs_a_strong_password() {
     let fixture = console_fixture().await;
     fixture.authenticator.set_password_rules(PasswordRules::default());
     let setup = &fixture.setup;
+    let admitted = setup.admit(setup.token(), [192, 0, 2, 7].into()).await.unwrap();
     let make = async |text: &str| {
-        let made = setup.make_owner(setup.token(), "d@one.example", &password(text)).await;
+        let made = setup.make_owner(&admitted, "d@one.example", &password(text)).await;
         min_length(made)
     };
     assert_eq!(make("wherefore").await, Some(12));

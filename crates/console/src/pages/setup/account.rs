@@ -69,7 +69,7 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
         Err(wrong) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(wrong)).await,
     };
     let (setup, channel) = (&console.setup, console.channel);
-    match setup.make_owner(&step.token, &address, &password).await {
+    match setup.make_owner(&step.grant, &address, &password).await {
         Ok(()) => {}
         Err(OpsError::AlreadySetUp) => return Redirect::to("/login").into_response(),
         Err(error) => return show(&step, error_page::status(&error), Some(form_error(&error))).await,

@@ -37,7 +37,7 @@ struct ByHandPage {
 
 /// Puts the choices into effect. The response leads to the last step.
 pub(super) async fn apply(step: &Step) -> Result<Response, OpsError> {
-    Ok(match step.console.setup.apply(&step.token).await? {
+    Ok(match step.console.setup.apply(&step.grant).await? {
         Applied::Holds => Redirect::to("/setup/account").into_response(),
         Applied::Restarts => restarting(step),
         Applied::ByHand(written) => by_hand(step, written),

@@ -70,18 +70,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
         }
     };
     if let Some(url) = &url {
-        let findings = match setup.try_database(&step.token, url).await {
-            Ok(findings) => findings,
-            Err(error) => {
-                return show(
-                    &step,
-                    error_page::status(&error),
-                    Vec::new(),
-                    Some(translate_message(&error)),
-                )
-                .await;
-            }
-        };
+        let findings = setup.try_database(&step.grant, url).await;
         let is_bad = findings.iter().any(|finding| finding.severity == "bad");
         if is_test || is_bad {
             let status = if is_bad {
@@ -96,7 +85,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     }
     let leaves_accounts = step.form.is_set("leave");
     let chosen = setup
-        .choose_database(&step.token, url.as_deref(), leaves_accounts)
+        .choose_database(&step.grant, url.as_deref(), leaves_accounts)
         .await;
     let applied = match chosen {
         Ok(()) => apply(&step).await,

@@ -51,12 +51,12 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     }
     let (setup, domain) = (&console.setup, step.form.get("domain"));
     if step.form.raw("do") == "check" {
-        return match setup.check_domain(&step.token, &domain).await {
+        return match setup.check_domain(&step.grant, &domain).await {
             Ok(findings) => show(&step, StatusCode::OK, findings, None).await,
             Err(error) => refuse(&step, &error).await,
         };
     }
-    match setup.choose_domain(&step.token, &domain).await {
+    match setup.choose_domain(&step.grant, &domain).await {
         Ok(domain) => {
             let next = match step.form.raw("do") {
                 "database" => Ok(Redirect::to("/setup/database").into_response()),

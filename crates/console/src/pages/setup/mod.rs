@@ -7,27 +7,32 @@ pub(crate) mod database;
 pub(crate) mod domain;
 pub(crate) mod start;
 
+use std::net::IpAddr;
+
 use askama::Template;
 use axum::{
     extract::Request,
     http::{HeaderMap, StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
+use ops::{Grant, logins::SetupToken};
 
 use crate::{
     Console, auth,
     cookies::{self, Cookie},
     error_page::{self, rendered},
     fields::Fields,
-    language::{Label, translate_message},
+    language::{Label, t, translate_message},
+    request_checks,
 };
 
 /// A request to a page of the setup.
-pub(super) struct Step {
+pub(super) struct Step<G = Grant<SetupToken>> {
     pub(super) console: Console,
     pub(super) headers: HeaderMap,
-    /// The token from the browser's cookie.
-    pub(super) token: String,
+    client: IpAddr,
+    /// `()` on the page that asks for the token.
+    grant: G,
     pub(super) form: Fields,
     /// CSRF token for the form.
     pub(super) form_token: String,
@@ -36,13 +41,23 @@ pub(super) struct Step {
 impl Step {
     /// Reads a request that needs the correct token.
     async fn read(console: &Console, request: Request) -> Result<Self, Response> {
-        let step = Self::open(console, request).await?;
-        match console.setup.check(&step.token) {
-            Ok(()) => Ok(step),
-            Err(_) => Err(Redirect::to("/setup").into_response()),
-        }
+        let step = Step::<()>::open(console, request).await?;
+        let token = Cookie::Setup.read(&step.headers, console.channel).unwrap_or_default();
+        let Ok(grant) = console.setup.admit(token, step.client).await else {
+            return Err(Redirect::to("/setup").into_response());
+        };
+        Ok(Self {
+            console: step.console,
+            headers: step.headers,
+            client: step.client,
+            grant,
+            form: step.form,
+            form_token: step.form_token,
+        })
     }
+}
 
+impl Step<()> {
     /// Reads a request without checking the token. Fails if there is an administrator.
     async fn open(console: &Console, request: Request) -> Result<Self, Response> {
         match console.setup.is_open().await {
@@ -50,18 +65,26 @@ impl Step {
             Ok(false) => return Err(Redirect::to("/login").into_response()),
             Err(error) => return Err(error_page::bare(error_page::status(&error), &translate_message(&error))),
         }
+        let Some(client) = request_checks::client(&request) else {
+            return Err(error_page::bare(
+                StatusCode::FORBIDDEN,
+                t("The address of this client is unknown."),
+            ));
+        };
         let (parts, form) = auth::read_form(request).await?;
         let (headers, channel) = (parts.headers, console.channel);
-        let token = Cookie::Setup.read(&headers, channel).unwrap_or_default().to_owned();
         Ok(Self {
             console: console.clone(),
-            token,
+            client,
+            grant: (),
             form,
             form_token: cookies::form_token(&headers, channel),
             headers,
         })
     }
+}
 
+impl<G> Step<G> {
     /// The domain in the form, or else the one that was chosen in the first step. A cookie keeps it, because the server
     /// may have restarted since. Empty if there is neither.
     fn domain(&self) -> String {

@@ -31,7 +31,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
     match Step::open(&console, request).await {
         Ok(step) if query.get("token").is_empty() => show(&step, StatusCode::OK, "", None, None),
-        Ok(step) => enter(&step, &query.get("token")),
+        Ok(step) => enter(&step, &query.get("token")).await,
         Err(response) => response,
     }
 }
@@ -46,13 +46,13 @@ pub(crate) async fn begin(State(console): State<Console>, request: Request) -> R
         let expired = Some(FORM_EXPIRED.translate());
         return show(&step, StatusCode::FORBIDDEN, &token, None, expired);
     }
-    enter(&step, &token)
+    enter(&step, &token).await
 }
 
 /// Checks the token, and stores it in a cookie for the next steps.
-fn enter(step: &Step, token: &str) -> Response {
+async fn enter(step: &Step<()>, token: &str) -> Response {
     let (setup, channel) = (&step.console.setup, step.console.channel);
-    if let Err(error) = setup.check(token) {
+    if let Err(error) = setup.admit(token, step.client).await {
         return show(
             step,
             StatusCode::FORBIDDEN,
@@ -73,7 +73,7 @@ fn enter(step: &Step, token: &str) -> Response {
 }
 
 fn show(
-    step: &Step,
+    step: &Step<()>,
     status: StatusCode,
     token: &str,
     token_error: Option<String>,
