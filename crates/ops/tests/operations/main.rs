@@ -3,6 +3,7 @@
 
 mod account_data;
 mod accounts;
+mod admission;
 mod announcements;
 mod archive;
 mod backup;

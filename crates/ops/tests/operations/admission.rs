@@ -1,0 +1,342 @@
+//! The entry point × barrier matrix.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+
+use ::sources::SignedOn;
+use auth::{
+    LoginAttempt, LoginKind, Refusal, Screening,
+    admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
+};
+use futures_util::future::LocalBoxFuture;
+use ops::{
+    Role,
+    access::{CreateToken, RoleName},
+    integrations::AddRoomWebhook,
+    invitations::{CreateInvitation, CreatePasswordLink},
+    logins::{LoginStep, Setup},
+    openfire_api::{Authentication, OpenfireApiSettings, Proof},
+    self_service::SelfService,
+};
+use protocol::{Jid, ns, sasl::payload::encode};
+use storage::RoomConfig;
+use testkit::{
+    client::{Connect, authenticate},
+    server::{HOST, PASSWORD, Server},
+};
+use testkit_ops::{Parts, grant};
+
+use crate::{
+    FOR_GOOD, administrator,
+    console::{FROM, TestInstall},
+    local, lock_of, password,
+};
+
+/// Where cookies are issued. They are then used from [`FROM`].
+const OFFICE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+/// HTTP clients, and XMPP clients on real sockets.
+const CLIENTS: [IpAddr; 2] = [FROM, IpAddr::V4(Ipv4Addr::LOCALHOST)];
+
+fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
+    use EntryPoint::*;
+
+    let is_user = matches!(entry, Xmpp | PortalPassword | PortalSso | PortalCookie | ChatTicket);
+    let (acts_as_account, is_guessable) = match entry {
+        Xmpp | PortalPassword | ConsolePassword | OpenfirePassword => (true, true),
+        PortalSso | PortalCookie | ChatTicket | ConsoleSso | ConsoleCookie | Rest | OpenfireToken => (true, false),
+        // An invitation lets its holder guess which names are taken.
+        OpenfireSecret | Invitation => (false, true),
+        PasswordLink | Setup | RoomWebhook => (false, false),
+    };
+    match barrier {
+        Barrier::AddressBudget => entry != Xmpp,
+        Barrier::Lockout => is_guessable,
+        Barrier::UserNetworks => is_user,
+        Barrier::AdminNetworks => !is_user && !matches!(entry, Invitation | PasswordLink | RoomWebhook),
+        Barrier::OpenfireNetworks => matches!(entry, OpenfirePassword | OpenfireSecret | OpenfireToken),
+        Barrier::AccountLock => acts_as_account || entry == PasswordLink,
+        Barrier::DisabledHost => !matches!(entry, Rest | OpenfireSecret | OpenfireToken | Setup),
+        Barrier::Rules => acts_as_account,
+        Barrier::Hooks => acts_as_account && !matches!(entry, PortalCookie | ConsoleCookie | Rest | OpenfireToken),
+    }
+}
+
+#[tokio::test]
+async fn every_entry_point_enforces_exactly_its_barriers() {
+    let mut wrong = Vec::new();
+    for &barrier in Barrier::ALL {
+        let world = World::start().await;
+        let mut accounts = Vec::new();
+        let mut probes = Vec::new();
+        for &entry in EntryPoint::ALL {
+            // The control has its own account: links work once, and a login exempts its account from the lockout.
+            let control = world.prepare(entry, world.account().await).await;
+            if !control.await {
+                wrong.push(format!("{entry:?} × {barrier:?}: the control was refused"));
+            }
+            let account = world.account().await;
+            probes.push((entry, world.prepare(entry, account.clone()).await));
+            accounts.push(account);
+        }
+
+        let _pending = world.raise(barrier, &accounts).await;
+        for (entry, probe) in probes {
+            let is_admitted = probe.await;
+            if is_admitted == must_refuse(entry, barrier) {
+                wrong.push(format!("{entry:?} × {barrier:?}: admitted = {is_admitted}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn stream_resumption_requires_admission() {
+    let world = World::start().await;
+    let resume = async |barrier: Option<Barrier>| {
+        let jid = world.account().await;
+        let mut client = world.server.client(&jid, "phone").await;
+        client.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
+        let enabled = client.receive(|it| it.name == "enabled").await;
+        let id = enabled.get("id").unwrap();
+        if let Some(barrier) = barrier {
+            world.raise(barrier, &[]).await;
+        }
+
+        let (mut wire, _) = Connect::DirectTls(world.server.direct_tls).open(HOST).await;
+        let response = encode(format!("\0{}\0{PASSWORD}", jid.local().unwrap()).as_bytes());
+        wire.send(format!(
+            "<authenticate xmlns='urn:xmpp:sasl:2' mechanism='PLAIN'><initial-response>{response}</initial-response>\
+             <resume xmlns='urn:xmpp:sm:3' h='0' previd='{id}'/></authenticate>"
+        ))
+        .await;
+        wire.element().await.to_xml()
+    };
+    assert!(resume(None).await.contains("<resumed"));
+    assert!(resume(Some(Barrier::Hooks)).await.contains("account-disabled"));
+}
+
+struct World {
+    server: Server,
+    portal: SelfService,
+}
+
+impl World {
+    async fn start() -> Self {
+        let server = Server::start().await;
+        let services = Parts::running(&server.router, &server.authenticator).services();
+        let owner = server.account("owner").await;
+        services
+            .call(&local(), grant(owner.as_str(), &Role::Owner))
+            .await
+            .unwrap();
+        let portal = SelfService::new(Arc::new(services), Arc::default());
+        Self { server, portal }
+    }
+
+    /// Creates an account that can use every entry point.
+    async fn account(&self) -> Jid {
+        let jid = self.server.account("reader").await;
+        let request = grant(jid.as_str(), &Role::ReadOnly);
+        self.portal.services().call(&local(), request).await.unwrap();
+        jid
+    }
+
+    /// Obtains a valid credential. The returned future presents it, and yields whether it was admitted.
+    async fn prepare(&self, entry: EntryPoint, jid: Jid) -> LocalBoxFuture<'_, bool> {
+        let portal = &self.portal;
+        let services = portal.services();
+        let host = self.server.router.hosts().id(HOST).unwrap();
+        let name = jid.local().unwrap().to_owned();
+        let secret = password(PASSWORD);
+        let person = SignedOn {
+            account: services.storage.accounts().find(host, &name).await.unwrap().unwrap(),
+            jid: jid.clone(),
+            has_role: true,
+            proven_at: None,
+        };
+        match entry {
+            EntryPoint::Xmpp => Box::pin(async move {
+                let (wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+                answer.is("features", ns::STREAM) && authenticate(wire, &jid, PASSWORD).await.is_ok()
+            }),
+            EntryPoint::PortalPassword => {
+                Box::pin(async move { portal.log_in(HOST, &name, &secret, FROM).await.is_ok() })
+            }
+            EntryPoint::PortalSso => Box::pin(async move { portal.sign_on("oidc", &person, FROM).await.is_ok() }),
+            EntryPoint::PortalCookie => {
+                let cookie = portal.log_in(HOST, &name, &secret, OFFICE).await.unwrap();
+                Box::pin(async move { matches!(portal.find(cookie, FROM).await, Ok(Some(_))) })
+            }
+            EntryPoint::ChatTicket => {
+                let actor = administrator(jid.as_str(), Role::ReadOnly);
+                let ticket = services.chat_ticket(&actor).await.unwrap();
+                Box::pin(async move { matches!(portal.redeem_ticket(&ticket, None, FROM).await, Ok(Some(_))) })
+            }
+            EntryPoint::ConsolePassword => {
+                Box::pin(async move { services.logins.log_in(jid.as_str(), &secret, FROM).await.is_ok() })
+            }
+            EntryPoint::ConsoleSso => {
+                Box::pin(async move { services.logins.sign_on(&person, None, FROM).await.is_ok() })
+            }
+            EntryPoint::ConsoleCookie => {
+                let Ok(LoginStep::In(cookie, _)) = services.logins.log_in(jid.as_str(), &secret, OFFICE).await else {
+                    panic!("the console login failed");
+                };
+                Box::pin(async move { matches!(services.logins.find(&cookie, FROM, true).await, Ok(Some(_))) })
+            }
+            EntryPoint::Rest => {
+                let token = self.api_token(&jid).await;
+                Box::pin(async move { services.token_actor(&token, FROM).await.is_ok() })
+            }
+            EntryPoint::OpenfirePassword => {
+                let header = format!("Basic {}", encode(format!("{name}:{PASSWORD}").as_bytes()));
+                Box::pin(self.call_openfire(Authentication::Basic, header))
+            }
+            EntryPoint::OpenfireSecret => Box::pin(self.call_openfire(Authentication::Secret, "key".to_owned())),
+            EntryPoint::OpenfireToken => {
+                Box::pin(self.call_openfire(Authentication::Secret, self.api_token(&jid).await))
+            }
+            EntryPoint::Invitation => {
+                let token = self.invitation().await;
+                let name = format!("invited-{name}");
+                Box::pin(async move {
+                    services
+                        .invitations
+                        .register(&token, &name, "", &secret, FROM)
+                        .await
+                        .is_ok()
+                })
+            }
+            EntryPoint::PasswordLink => {
+                let request = CreatePasswordLink {
+                    jid: jid.to_string(),
+                    days: None,
+                };
+                let token = last_segment(&services.call(&local(), request).await.unwrap().page);
+                Box::pin(async move { services.invitations.set_password(&token, &secret, FROM).await.is_ok() })
+            }
+            EntryPoint::Setup => {
+                let setup = Setup::new(services.clone(), Arc::new(TestInstall { database_by: None }), None);
+                Box::pin(async move { setup.admit(setup.token(), FROM).await.is_ok() })
+            }
+            EntryPoint::RoomWebhook => {
+                let rooms = services.storage.rooms();
+                rooms
+                    .create(host, &name, jid.as_str(), &RoomConfig::default())
+                    .await
+                    .unwrap();
+                let request = AddRoomWebhook {
+                    room: format!("{name}@conference.{HOST}"),
+                    name,
+                };
+                let token = last_segment(&services.call(&local(), request).await.unwrap().url);
+                Box::pin(async move { services.admit_room_webhook(&token, FROM).await.is_ok() })
+            }
+        }
+    }
+
+    async fn api_token(&self, jid: &Jid) -> String {
+        let request = CreateToken {
+            name: jid.local().unwrap().to_owned(),
+            role: Some(RoleName::ReadOnly),
+            host: None,
+            scopes: Vec::new(),
+            expires_at: None,
+            owner: Some(jid.to_string()),
+        };
+        self.portal.services().call(&local(), request).await.unwrap().token
+    }
+
+    async fn invitation(&self) -> String {
+        let request = CreateInvitation {
+            host: HOST.to_owned(),
+            ..CreateInvitation::default()
+        };
+        last_segment(&self.portal.services().call(&local(), request).await.unwrap().page)
+    }
+
+    async fn call_openfire(&self, authentication: Authentication, header: String) -> bool {
+        let settings = OpenfireApiSettings {
+            authentication,
+            secret: "key".to_owned(),
+            host: HOST.to_owned(),
+            ..OpenfireApiSettings::default()
+        };
+        self.portal
+            .services()
+            .openfire_caller(&settings, Proof::Header(&header), FROM)
+            .await
+            .is_ok()
+    }
+
+    /// Raises a barrier against all clients. Returns the pending requests that exhaust the address budget.
+    async fn raise(&self, barrier: Barrier, accounts: &[Jid]) -> Vec<Arrival> {
+        let services = self.portal.services();
+        let authenticator = &services.authenticator;
+        let office = vec!["10.0.0.0/8".parse().unwrap()];
+        let mut networks = AllowedNetworks::default();
+        let mut pending = Vec::new();
+        match barrier {
+            Barrier::AddressBudget => {
+                for entry in EntryPoint::ALL.repeat(200) {
+                    pending.extend(
+                        CLIENTS
+                            .iter()
+                            .filter_map(|&client| authenticator.arrive(entry, client).ok()),
+                    );
+                }
+            }
+            Barrier::Lockout => {
+                for (guess, kind) in LoginKind::ALL.repeat(30).into_iter().enumerate() {
+                    for client in CLIENTS {
+                        authenticator.count_wrong_secret(kind, client, &guess.to_string());
+                    }
+                }
+            }
+            Barrier::UserNetworks => networks.users = office,
+            Barrier::AdminNetworks => networks.administrators = office,
+            Barrier::OpenfireNetworks => networks.openfire_api = office,
+            Barrier::AccountLock => {
+                for jid in accounts {
+                    services.call(&local(), lock_of(jid.as_str(), &FOR_GOOD)).await.unwrap();
+                }
+            }
+            // Only admission is told, so that revocation cannot hide a missing check.
+            Barrier::DisabledHost => {
+                let mut hosts = services.storage.hosts().list().await.unwrap();
+                hosts[0].disabled_at = Some(services.storage.now());
+                authenticator.replace_hosts(&hosts);
+            }
+            Barrier::Rules | Barrier::Hooks => authenticator.use_screening(Arc::new(RefuseLogins(barrier))),
+        }
+        authenticator.set_allowed_networks(networks);
+        pending
+    }
+}
+
+fn last_segment(url: &str) -> String {
+    url.rsplit('/').next().unwrap().to_owned()
+}
+
+/// A rule or a hook that refuses every login. The console tests use real ones.
+struct RefuseLogins(Barrier);
+
+#[router::async_trait]
+impl Screening for RefuseLogins {
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal> {
+        if self.0 == Barrier::Hooks && !attempt.calls_hooks {
+            return Ok(());
+        }
+        Err(Refusal {
+            text: "refused".to_owned(),
+            is_temporary: false,
+        })
+    }
+
+    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
