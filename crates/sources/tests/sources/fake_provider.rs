@@ -35,6 +35,8 @@ pub(crate) struct State {
     pub(crate) person: Option<Value>,
     /// The number of the only valid refresh token. `None`: it gives none.
     pub(crate) refresh: Option<u32>,
+    /// A path that fails, with its HTTP status and OAuth error code.
+    pub(crate) error: Option<(&'static str, u16, &'static str)>,
     /// The query of the login and the ID token, by code. A code stays valid, so only Hearth can stop a replay.
     codes: HashMap<String, (HashMap<String, String>, String)>,
 }
@@ -244,6 +246,11 @@ pub(crate) fn attempt(secret: &str) -> Attempt {
 
 impl State {
     fn answer(&mut self, url: &str, request: &Request) -> (u16, Value) {
+        if let Some((path, status, code)) = self.error
+            && path == request.path
+        {
+            return (status, json!({"error": code}));
+        }
         match &*request.path {
             DISCOVERY => (
                 200,

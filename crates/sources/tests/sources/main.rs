@@ -9,6 +9,7 @@ mod fake_source;
 mod fake_web;
 mod floods;
 mod http;
+mod identity;
 mod ldap;
 mod order;
 mod outages;
