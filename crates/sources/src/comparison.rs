@@ -105,10 +105,7 @@ impl Sources {
         let result = guarded(TEST_TIMEOUT, async {
             source.request(source.inner.probe()).await?;
             if let Some(provider) = source.provider() {
-                // The provider checks the client's secret before the token.
-                if let Err(error @ SourceError::Failed(_)) = provider.refresh("hearth-probe").await {
-                    return Err(error);
-                }
+                provider.check_client().await?;
             }
             if !person.is_empty() || password.is_some() {
                 comparison.try_person(person, password).await?;

@@ -160,7 +160,7 @@ impl Sources {
             sign_on.refresh_token = new.or(sign_on.refresh_token.take());
             tokens
         };
-        source.request(provider.claims(&tokens)).await.map(Some)
+        source.request(provider.claims(&tokens)).await
     }
 
     fn is_overdue(&self, sign_on: &SignOn) -> bool {

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
+use hyper::StatusCode;
 use serde::Deserialize;
 use setting::{Catalogue, Properties, Values};
 use sha2::{Digest, Sha256};
@@ -12,7 +13,7 @@ use super::{Kind, Network, Opened, TEXT, required};
 use crate::{
     AccountSource, Attempt, SourceError,
     issuer::{ClaimSettings, Claims, Issuer, KeySource},
-    json_client::URL,
+    json_client::{Reply, URL},
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -90,6 +91,59 @@ pub(crate) struct Tokens {
     pub(crate) refresh_token: Option<String>,
 }
 
+/// An OAuth error response (RFC 6749 §5.2, RFC 6750 §3.1).
+struct Rejection {
+    code: String,
+    message: Text,
+}
+
+impl Rejection {
+    /// `None` for a success, an outage or rate limiting.
+    fn of(reply: &Reply) -> Option<Self> {
+        let is_busy = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&reply.status);
+        if !reply.status.is_client_error() || is_busy {
+            return None;
+        }
+        let body: Claims = reply.json().ok()?;
+        let code = body.text("error");
+        let details = body.text("error_description");
+        let error = crate::vcard::clean(if details.is_empty() { code } else { details });
+        (!code.is_empty()).then(|| Self {
+            code: code.to_owned(),
+            message: text!("the provider answers: {error}"),
+        })
+    }
+
+    /// Whether the provider has withdrawn the user's authorisation (also OpenID Connect Core §3.1.2.6).
+    fn is_definitive(&self) -> bool {
+        const CODES: [&str; 8] = [
+            "invalid_grant",
+            "access_denied",
+            "invalid_token",
+            "expired_token",
+            "login_required",
+            "consent_required",
+            "interaction_required",
+            "account_selection_required",
+        ];
+        CODES.contains(&self.code.as_str())
+    }
+
+    /// Whether it reports an outage or our own misconfiguration, and so says nothing about the user.
+    fn is_malfunction(&self) -> bool {
+        // `invalid_request` is ambiguous: some providers send it for a revoked refresh token.
+        const CODES: [&str; 6] = [
+            "server_error",
+            "temporarily_unavailable",
+            "slow_down",
+            "invalid_scope",
+            "invalid_target",
+            "unsupported_grant_type",
+        ];
+        CODES.contains(&self.code.as_str())
+    }
+}
+
 fn open(values: &Values, network: Network) -> Opened {
     let settings: Settings = values.read();
     required("issuer", &settings.issuer)?;
@@ -152,13 +206,16 @@ impl Provider {
             ("redirect_uri", &attempt.redirect_uri),
             ("code_verifier", &verifier),
         ];
-        let tokens = self.request_tokens(&form).await?;
-        let tokens =
-            tokens.ok_or_else(|| SourceError::Entry(text!("the provider rejected the code for this login")))?;
+        let rejected = || SourceError::Entry(text!("the provider rejected the code for this login"));
+        let tokens = match self.request_tokens(&form).await? {
+            Ok(tokens) => tokens,
+            Err(rejection) if rejection.code == "invalid_grant" => return Err(rejected()),
+            Err(rejection) => return Err(SourceError::Entry(rejection.message)),
+        };
         let Some(id_token) = &tokens.id_token else {
             return Err(text!("the provider sent no ID token: check that the scopes include openid").into());
         };
-        let claims = self.claims(&tokens).await?;
+        let claims = self.claims(&tokens).await?.ok_or_else(rejected)?;
         if Claims::unverified(id_token).text("nonce") != attempt.derived("nonce") {
             return Err(SourceError::Entry(text!(
                 "the provider's response belongs to a different login"
@@ -169,12 +226,23 @@ impl Provider {
 
     /// Asks whether the provider still has a person (§12). `None` if it has dropped them.
     pub(crate) async fn refresh(&self, refresh_token: &str) -> Result<Option<Tokens>, SourceError> {
-        self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", refresh_token)])
-            .await
+        let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        match self.request_tokens(&form).await? {
+            Ok(tokens) => Ok(Some(tokens)),
+            Err(rejection) if rejection.is_definitive() => Ok(None),
+            Err(rejection) if rejection.is_malfunction() => Err(SourceError::Failed(rejection.message)),
+            Err(rejection) => Err(SourceError::Entry(rejection.message)),
+        }
     }
 
-    /// All that the provider says about the owner of these tokens.
-    pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Claims, SourceError> {
+    /// Checks the client ID and secret, which a provider verifies before the token.
+    pub(crate) async fn check_client(&self) -> Result<(), SourceError> {
+        let form = [("grant_type", "refresh_token"), ("refresh_token", "hearth-probe")];
+        self.request_tokens(&form).await.map(drop)
+    }
+
+    /// All that the provider says about the owner of these tokens. `None` if it refuses them.
+    pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Option<Claims>, SourceError> {
         let client_id = &self.settings.client_id;
         let identity = match &tokens.id_token {
             Some(token) => Some(self.issuer.verify(token, client_id).await?),
@@ -183,7 +251,11 @@ impl Provider {
         let mut details: Option<Claims> = None;
         if let Some(url) = &self.issuer.published().await?.metadata.userinfo_endpoint {
             let bearer = format!("Bearer {}", tokens.access_token);
-            details = Some(self.issuer.client.send(url, Some(&bearer), None).await?.success()?);
+            let reply = self.issuer.client.send(url, Some(&bearer), None).await?;
+            if Rejection::of(&reply).as_ref().is_some_and(Rejection::is_definitive) {
+                return Ok(None);
+            }
+            details = Some(reply.success()?);
         }
         // §3.1.3.7, §5.3.2.
         let is_foreign = identity.as_ref().is_some_and(|identity| {
@@ -202,7 +274,7 @@ impl Provider {
         let mut all = Claims::unverified(&tokens.access_token);
         all.0
             .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
-        Ok(all)
+        Ok(Some(all))
     }
 
     /// The role at the console that these claims give.
@@ -219,8 +291,8 @@ impl Provider {
         found.map(|(_, role)| role)
     }
 
-    /// `None` if the code or the refresh token is not valid (RFC 6749 §5.2).
-    async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Option<Tokens>, SourceError> {
+    /// Calls the token endpoint. The outer error is an outage, or wrong client credentials.
+    async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Result<Tokens, Rejection>, SourceError> {
         let (id, secret) = (&*self.settings.client_id, &*self.settings.client_secret);
         let metadata = &self.issuer.published().await?.metadata;
         let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
@@ -243,20 +315,16 @@ impl Provider {
             .client
             .send(&metadata.token_endpoint, basic.as_deref(), body)
             .await?;
-        let refusal: Option<Claims> = reply.json().ok().filter(|_| reply.status.is_client_error());
-        match refusal.as_ref().map(|refusal| refusal.text("error")) {
-            None | Some("") => Ok(Some(reply.success()?)),
-            Some("invalid_grant") => Ok(None),
-            Some("invalid_client" | "unauthorized_client") => Err(text!(
+        let Some(rejection) = Rejection::of(&reply) else {
+            return Ok(Ok(reply.success()?));
+        };
+        match rejection.code.as_str() {
+            "invalid_client" | "unauthorized_client" => Err(text!(
                 "the provider rejects this server: check client_id and client_secret, and that the client may \
                  use refresh tokens"
             )
             .into()),
-            Some(error) => {
-                let details = refusal.as_ref().map_or("", |refusal| refusal.text("error_description"));
-                let error = crate::vcard::clean(if details.is_empty() { error } else { details });
-                Err(SourceError::Entry(text!("the provider answers: {error}")))
-            }
+            _ => Ok(Err(rejection)),
         }
     }
 }
