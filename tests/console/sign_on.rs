@@ -324,6 +324,10 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     organisation
         .sign_on(&mut web(first), "kim", "/")?
         .says(403, "this name used to belong to someone else");
+    first
+        .home()
+        .hearth(&["source", "relink", DOMAIN, "oidc", "--account", "kim@localhost"], "")?;
+    organisation.sign_on(&mut web(first), "kim", "/")?.redirects_to("/");
     Ok(())
 }
 

@@ -124,8 +124,8 @@ impl Samba {
 }
 
 impl Directory for Samba {
-    /// The domain's `Administrator`, the account of its DNS server, and the account that searches.
-    const OTHER_PEOPLE: usize = 3;
+    /// The account of the DNS server, and the account that searches. `Administrator` is a reserved name.
+    const OTHER_PEOPLE: usize = 2;
     const GROUPS_OF_ANN: &[(&str, &str)] = &[];
     const DISABLED: (&str, &str) = ("userAccountControl", "514");
 

@@ -169,7 +169,7 @@ struct OnlyAlice;
 impl AccountSource for OnlyAlice {
     async fn find(&self, name: &str, _: Option<&str>) -> Result<Answer, SourceError> {
         match name {
-            "alice" => Ok(Answer::Disabled),
+            "alice" => Ok(Answer::Disabled(Box::default())),
             "bob" => Err(SourceError::Failed(Default::default())),
             _ => Ok(Answer::Unknown),
         }

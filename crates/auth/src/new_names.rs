@@ -2,7 +2,7 @@
 
 use storage::skeleton;
 
-use crate::Authenticator;
+use crate::{Authenticator, Settings};
 
 /// Default of [`Settings::reserved_names`](crate::Settings::reserved_names): the mailboxes of RFC 2142, and others that
 /// seem to belong to the server.
@@ -48,8 +48,16 @@ impl Authenticator {
     /// reserved one. Administrators can.
     #[must_use]
     pub fn is_reserved_name(&self, localpart: &str) -> bool {
-        let (wanted, settings) = (skeleton(localpart), self.settings());
-        let mut reserved = settings.reserved_names.iter();
+        self.settings().is_reserved_name(localpart)
+    }
+}
+
+impl Settings {
+    /// Whether a prepared localpart is one of [`Self::reserved_names`], or looks like one (UTS #39).
+    #[must_use]
+    pub fn is_reserved_name(&self, localpart: &str) -> bool {
+        let wanted = skeleton(localpart);
+        let mut reserved = self.reserved_names.iter();
         reserved.any(|name| skeleton(&name.to_lowercase()) == wanted)
     }
 }

@@ -71,7 +71,10 @@ pub(crate) fn sources(
     );
     sources.allow_sqlite_files(&config.database.backend_files);
     let configured = Arc::clone(&sources);
-    settings.apply(move |values| configured.configure(&values.read()));
+    settings.apply(move |values| {
+        configured.set_name_rules(values.read());
+        configured.configure(&values.read());
+    });
     authenticator.use_sources(sources.clone());
     sources
 }

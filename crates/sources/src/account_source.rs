@@ -46,8 +46,8 @@ pub enum Answer {
     Accepted(Box<Person>),
     /// The password is wrong.
     Wrong,
-    /// The person may not log in.
-    Disabled,
+    /// The person may not log in. Only their name and identity are used.
+    Disabled(Box<Person>),
     /// The source has nobody with this name.
     Unknown,
 }
@@ -67,8 +67,30 @@ pub struct Person {
     pub is_password_version_coarse: bool,
     /// A text that changes with the photo; empty without a photo. `None`: not known now.
     pub photo_version: Option<String>,
-    /// The issuer of a token, and its lasting id of the person. Nobody with another id gets the account.
-    pub subject: Option<(String, String)>,
+    /// What distinguishes this person from others whose names map to the same address.
+    pub identity: Identity,
+}
+
+/// A person's stable identity within one backend.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Identity {
+    /// An opaque ID that is never reassigned, such as `entryUUID` (RFC 4530) or `sub` (RFC 7519 §4.1.2).
+    Id(String),
+    /// The backend has no IDs, so the exact [`Person::name`] is the identity.
+    #[default]
+    Name,
+}
+
+impl Identity {
+    /// Wraps a backend's ID. An empty one counts as missing.
+    #[must_use]
+    pub fn from_id(id: &str) -> Self {
+        if id.is_empty() {
+            Self::Name
+        } else {
+            Self::Id(id.to_owned())
+        }
+    }
 }
 
 /// Data about a person. Unknown parts are empty.

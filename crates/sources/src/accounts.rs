@@ -1,19 +1,23 @@
 //! Creating, updating and closing the accounts of people in a source.
 
-use std::collections::BTreeMap;
-
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
 use protocol::{Element, Jid, ns, xep::search::names_in_vcard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::{
-    AccountId, Creation, Credentials, HostId, ListQuota, NewAccount, NewAccountData, OriginKind, RevocationEvent,
+    AccountId, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData, OriginKind, RevocationEvent,
     SourceLink,
 };
-use text::text;
+use text::{Text, text};
 
-use crate::{Person, Profile, SourceError, Sources, registry::Existing, source::Source, vcard};
+use crate::{
+    Person, Profile, SourceError, Sources,
+    identity::{Claim, Identities, Link, looks_like},
+    registry::Existing,
+    source::Source,
+    vcard,
+};
 
 /// Attempts to change an account that other logins change at the same time.
 const ATTEMPTS: usize = 5;
@@ -21,17 +25,17 @@ const ATTEMPTS: usize = 5;
 /// The last answers about a person: [`SourceLink::data`].
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Remembered {
+pub(crate) struct Remembered {
     /// As the source writes it. The localpart does not always tell that: `straße` becomes `strasse`.
-    name: String,
+    pub(crate) name: String,
     profile: Profile,
     photo_version: String,
     /// `None` until the source has told it, as in accounts from before schema 14.
     password_version: Option<String>,
     /// Digest of the groups at the last login.
     groups: String,
-    /// Ids of the person, by issuer.
-    subjects: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub(crate) identities: Identities,
 }
 
 /// The reason for an update.
@@ -60,9 +64,12 @@ impl Sources {
         person: &Person,
     ) -> Result<AccountChange, SourceError> {
         let is_new = account.as_ref().is_none_or(|account| !account.belongs_to(source));
+        let mut refusal = None;
         if account.is_none() {
-            self.create(source, self.host_id(jid.domain()).await?, &[(jid, person)])
-                .await?;
+            self.require_identity(source, jid, None, person).await?;
+            let host = self.host_id(jid.domain()).await?;
+            let mut created = self.create(source, host, &[(jid, person)]).await?;
+            refusal = created.pop().and_then(Result::err);
         }
         for _ in 0..ATTEMPTS {
             if let Some(account) = &account
@@ -70,25 +77,27 @@ impl Sources {
             {
                 return Ok(if is_new { AccountChange::NewCredentials } else { change });
             }
-            let now = self.account(jid).await?.ok_or_else(|| SourceError::Entry(reserved()))?;
+            let Some(now) = self.account(jid).await? else {
+                return Err(refusal.map_or_else(changed_meanwhile, SourceError::Entry));
+            };
             account = Some(Existing::from(now)).filter(|account| account.belongs_to(source));
         }
         Err(changed_meanwhile())
     }
 
-    /// Creates accounts with their vCards. The id is missing where the name is taken or reserved.
+    /// Creates accounts with their vCards. Returns each account's ID, or the reason why its name is unavailable.
     pub(crate) async fn create(
         &self,
         source: &Source,
         host: HostId,
         people: &[(&Jid, &Person)],
-    ) -> Result<Vec<Option<AccountId>>, SourceError> {
+    ) -> Result<Vec<Result<AccountId, Text>>, SourceError> {
         let parts = |(_, person): &(&Jid, &Person)| {
             let remembered = Remembered {
                 name: person.name.clone(),
                 profile: person.profile.cleaned(),
                 password_version: person.password_version.clone(),
-                subjects: person.subject.iter().cloned().collect(),
+                identities: Identities::of(source, person),
                 ..Remembered::default()
             };
             let card = vcard::with_profile(
@@ -111,26 +120,37 @@ impl Sources {
                 names: Some(names),
             })
             .collect();
+        let lookalikes = if source.common.trusts_names {
+            Lookalikes::Allowed
+        } else {
+            self.name_rules.load().lookalikes()
+        };
         let new: Vec<_> = people
             .iter()
             .zip(&parts)
             .zip(&data)
             .map(|(((jid, _), (link, ..)), data)| NewAccount {
+                lookalikes,
                 link: Some(link),
                 data: Some(data),
                 source: OriginKind::Directory,
                 ..NewAccount::open(host, jid.local().unwrap_or_default(), &no_keys)
             })
             .collect();
-        let mut ids = self.storage.accounts().add_many(&new).await?;
-        for (id, new) in ids.iter_mut().zip(&new) {
-            if id.is_none()
-                && let Creation::Made(made) = Box::pin(self.storage.accounts().add(new)).await?
-            {
-                *id = Some(made);
-            }
+        let ids = self.storage.accounts().add_many(&new).await?;
+        let mut results = Vec::new();
+        for (id, new) in ids.into_iter().zip(&new) {
+            let creation = match id {
+                Some(id) => Creation::Made(id),
+                None => Box::pin(self.storage.accounts().add(new)).await?,
+            };
+            results.push(match creation {
+                Creation::Made(id) => Ok(id),
+                Creation::LooksLike(other) => Err(looks_like(&other)),
+                _ => Err(text!("the name is reserved by an invitation")),
+            });
         }
-        Ok(ids)
+        Ok(results)
     }
 
     /// Makes an account follow its person, and gives it to the source. `None` if it was changed since it was read.
@@ -147,8 +167,12 @@ impl Sources {
             name: person.name.clone(),
             ..before.clone()
         };
-        after.pin_subject(person)?;
-        let noticed = after.follow_password(person, occasion);
+        let link = self.identify(&Claim::new(source, jid, account, person)).await?;
+        after.identities.record(source, person, link);
+        let mut noticed = after.follow_password(person, occasion);
+        if link == Link::Replacement {
+            noticed = Some(RevocationEvent::IdentityReplaced);
+        }
         // Many tokens have no profile at all.
         let profile = Some(person.profile.cleaned())
             .filter(|it| *it != Profile::default())
@@ -200,26 +224,82 @@ impl Sources {
     }
 
     /// Ties the account of another source to the person of an issuer, or checks that it is the same one.
-    pub(crate) async fn pin_subject(&self, jid: &Jid, person: &Person) -> Result<(), SourceError> {
+    /// `current` saves a query if the caller has the account.
+    pub(crate) async fn link_shared(
+        &self,
+        source: &Source,
+        jid: &Jid,
+        mut current: Option<Existing>,
+        person: &Person,
+    ) -> Result<Link, SourceError> {
         for _ in 0..ATTEMPTS {
-            let account = self.account(jid).await?.ok_or_else(changed_meanwhile)?;
-            let mut remembered = Remembered::of(&account.link);
-            remembered.pin_subject(person)?;
-            let link = SourceLink {
-                data: remembered.to_json(),
-                ..account.link.clone()
+            let account = match current.take() {
+                Some(account) => account,
+                None => self.account(jid).await?.ok_or_else(changed_meanwhile)?.into(),
             };
-            if link == account.link
+            let link = self
+                .identify(&Claim::new(source, jid, &account, person).shared())
+                .await?;
+            let linked = account.with_identities(|identities| identities.record(source, person, link));
+            let noticed = (link == Link::Replacement).then_some(RevocationEvent::IdentityReplaced);
+            if linked.link == account.link
                 || self
                     .storage
                     .accounts()
-                    .relink(account.id, &account.link, &link, None)
+                    .relink(account.id, &account.link, &linked.link, noticed)
                     .await?
             {
-                return Ok(());
+                return Ok(link);
             }
         }
         Err(changed_meanwhile())
+    }
+
+    /// Stores the result of [`Existing::with_identities`], unless the account has changed since it was read.
+    pub(crate) async fn store(&self, from: &Existing, to: &Existing) -> Result<(), SourceError> {
+        if from.link == to.link
+            || self
+                .storage
+                .accounts()
+                .relink(from.id, &from.link, &to.link, None)
+                .await?
+        {
+            return Ok(());
+        }
+        Err(changed_meanwhile())
+    }
+
+    /// Handles a user whom a sync found missing, replaced or `disabled`. A disabled user's identity is stored, so that
+    /// they get the account back when they are enabled again.
+    pub(crate) async fn record_departure(
+        &self,
+        source: &Source,
+        jid: &Jid,
+        account: &Existing,
+        disabled: Option<&Person>,
+    ) -> Result<(), SourceError> {
+        let mut accepted = None;
+        if let Some(person) = disabled {
+            // Users who were disabled under 0.1.0 are linked by the first sync after the upgrade.
+            let mut claimed = account.clone();
+            if account.belongs_to(source) && !account.is_departure_recorded() {
+                claimed.link.left_at = None;
+            }
+            let link = self.identify(&Claim::new(source, jid, &claimed, person)).await;
+            accepted = link.ok().map(|link| (person, link));
+        }
+        if accepted.is_none() && !account.belongs_to(source) {
+            return Ok(());
+        }
+
+        let departed = account.with_identities(|identities| {
+            if let Some((person, link)) = accepted {
+                identities.record(source, person, link);
+            }
+            identities.record_departure(source);
+        });
+        self.store(account, &departed).await?;
+        self.mark_left(source, jid, &departed).await
     }
 
     /// Ends the access of somebody whom the source does not let in any more. The data stays.
@@ -252,8 +332,23 @@ impl Sources {
     }
 }
 
+impl Existing {
+    /// A copy with changed identities. Nothing is stored yet.
+    pub(crate) fn with_identities(&self, change: impl FnOnce(&mut Identities)) -> Self {
+        let mut remembered = Remembered::of(&self.link);
+        change(&mut remembered.identities);
+        let mut changed = self.clone();
+        changed.link.data = remembered.to_json();
+        changed
+    }
+
+    pub(crate) fn is_departure_recorded(&self) -> bool {
+        self.link.left_at.is_some() && Remembered::of(&self.link).identities.is_departure_recorded
+    }
+}
+
 impl Remembered {
-    fn of(link: &SourceLink) -> Self {
+    pub(crate) fn of(link: &SourceLink) -> Self {
         serde_json::from_str(&link.data).unwrap_or_default()
     }
 
@@ -287,27 +382,11 @@ impl Remembered {
             display_name: self.profile.full_name.clone(),
         }
     }
-
-    /// OpenID Connect Core §5.7: a provider may give a name to somebody else, but never an id.
-    fn pin_subject(&mut self, person: &Person) -> Result<(), SourceError> {
-        match person.subject.clone() {
-            Some((issuer, id)) if *self.subjects.entry(issuer.clone()).or_insert_with(|| id.clone()) != id => {
-                Err(SourceError::Entry(text!(
-                    "this name used to belong to someone else: an administrator must delete the old account first"
-                )))
-            }
-            _ => Ok(()),
-        }
-    }
 }
 
 /// A short text that changes with a long one.
 pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..8])
-}
-
-pub(crate) fn reserved() -> text::Text {
-    text!("the name is reserved by an invitation")
 }
 
 fn changed_meanwhile() -> SourceError {

@@ -9,8 +9,10 @@ use storage::{Account, AccountId, HostId, SignOn};
 use text::{Text, Translatable, text};
 
 use crate::{
-    Person, SourceConfig, SourceError, SourceReport, Sources,
+    Identity, Person, SourceConfig, SourceError, SourceReport, Sources,
+    accounts::Remembered,
     comparison::{ASKED_AT_ONCE, VANISHED_MAX},
+    identity::{Claim, Link},
     issuer::Claims,
     kinds::oidc::Provider,
     registry::{Existing, Order},
@@ -118,17 +120,27 @@ impl Sources {
             return Ok(Standing::Refused(sign_on));
         };
         let (role, account) = (provider.role(&claims, account.host), Existing::from(account));
-        let is_shared = order
-            .holder(Some(&account))
-            .is_some_and(|it| provider.issuer.settings.accounts_of.contains(&it.config.name));
-        if !is_shared && !account.belongs_to(source) {
+        if !order.is_shared_with(source, &account) && !account.belongs_to(source) {
+            return Ok(Standing::Refused(sign_on));
+        }
+        let identity = match claims.identity() {
+            // OpenID Connect Core §12.2: the ID token is optional here. The refresh token then identifies the user.
+            Identity::Name => Remembered::of(&account.link).identities.get(source).unwrap_or_default(),
+            id @ Identity::Id(_) => id,
+        };
+        let subject = Person {
+            identity: identity.clone(),
+            ..Person::default()
+        };
+        if self.verdict(&Claim::new(source, &jid, &account, &subject).shared(), true) != Ok(Link::Same) {
             return Ok(Standing::Refused(sign_on));
         }
         self.follow_role(&source.config, account.id, &jid, role).await?;
         if account.belongs_to(source)
             && let Ok(person) = provider.issuer.person(&claims)
         {
-            self.admit(source, &jid, Some(account), &person).await?;
+            self.admit(source, &jid, Some(account), &Person { identity, ..person })
+                .await?;
         }
         Ok(Standing::Confirmed(jid))
     }

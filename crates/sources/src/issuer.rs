@@ -11,8 +11,8 @@ use text::{StaticText, Text, text};
 use tokio::time::Instant;
 
 use crate::{
-    Person, Profile, SourceError,
-    json_client::{Encryption, JsonClient},
+    Identity, Person, Profile, SourceError,
+    json_client::{Encryption, JsonClient, identity_in},
     kinds::{Network, TEXT},
 };
 
@@ -248,7 +248,6 @@ impl Issuer {
     pub(crate) fn person(&self, claims: &Claims) -> Result<Person, Text> {
         self.require_allowed(claims)?;
         let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
-        let subject = Some(text("sub")).filter(|subject| !subject.is_empty());
         // COMPAT(Keycloak, 26): it sends the path of a group.
         let group = |name: String| name.trim_start_matches('/').to_owned();
         Ok(Person {
@@ -260,7 +259,7 @@ impl Issuer {
                 email: text("email"),
             },
             groups: (!groups.is_empty()).then(|| claims.list(groups).into_iter().map(group).collect()),
-            subject: subject.map(|subject| (self.id.clone(), subject)),
+            identity: claims.identity(),
             ..Person::default()
         })
     }
@@ -308,6 +307,11 @@ impl Claims {
             let first = self.0.get(path.next()?)?;
             path.try_fold(first, |value, step| value.get(step))
         })
+    }
+
+    /// The identity in `sub`. Some applications send their numeric user ID there.
+    pub(crate) fn identity(&self) -> Identity {
+        identity_in(self.get("sub"))
     }
 
     /// Empty if the claim is missing, or no text.

@@ -9,7 +9,10 @@ use setting::Check;
 use text::{StaticText, Text, text};
 use url::Url;
 
-use crate::kinds::{Network, is_this_machine};
+use crate::{
+    Identity,
+    kinds::{Network, is_this_machine},
+};
 
 /// Maximum size of an answer.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -101,6 +104,15 @@ impl JsonClient {
             url: url.split('?').next().unwrap_or_default().to_owned(),
             body,
         })
+    }
+}
+
+/// The identity in a JSON field. `7` and `"7"` are the same ID.
+pub(crate) fn identity_in(field: Option<&Value>) -> Identity {
+    match field {
+        None | Some(Value::Null) => Identity::Name,
+        Some(Value::String(id)) => Identity::from_id(id),
+        Some(id) => Identity::Id(id.to_string()),
     }
 }
 

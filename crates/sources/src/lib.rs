@@ -12,6 +12,7 @@
 //! | the stored lists | `settings` |
 //! | one source in use: names, limits, outages | `source` |
 //! | the sources of all hosts, and who has a name | `registry` |
+//! | which identity owns an account, and how an owner changes that | `identity`, `relink` |
 //! | logins, and stanzas for people without an account | `logins` |
 //! | single sign-on, the later questions to the provider, and roles | `sign_on`, `confirmation`, `roles` |
 //! | the regular comparison, its schedule, and its result | `comparison`, `schedule`, `report` |
@@ -22,6 +23,7 @@ mod accounts;
 mod comparison;
 mod confirmation;
 mod groups;
+mod identity;
 mod issuer;
 mod json_client;
 mod kinds;
@@ -29,6 +31,7 @@ mod logins;
 mod password_hash;
 mod redact;
 mod registry;
+mod relink;
 mod report;
 mod roles;
 mod schedule;
@@ -40,7 +43,7 @@ mod vcard;
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 
-pub use account_source::{AccountSource, Answer, Listing, Person, Profile, SourceError};
+pub use account_source::{AccountSource, Answer, Identity, Listing, Person, Profile, SourceError};
 pub use kinds::{KINDS, Kind};
 pub use redact::redact_urls;
 pub use registry::Sources;

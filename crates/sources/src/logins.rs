@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use crate::{
     Answer, Person, SourceError, Sources,
     accounts::known_name,
+    identity::{Claim, Link},
     issuer::{Claims, Issuer, other_issuer},
     registry::{Existing, Order},
     source::Source,
@@ -157,9 +158,15 @@ impl Sources {
             None => source.find(jid, &known_name(own), None).await?,
         };
         Ok(match answer {
-            Answer::Accepted(person) => Decision::Accepted(self.admit(source, jid, account.cloned(), &person).await?),
+            Answer::Accepted(person) => match self.admit(source, jid, account.cloned(), &person).await {
+                Err(SourceError::Entry(why)) => {
+                    tracing::info!(target: "sources", account = %jid, source = source.name(), %why, "refused a backend identity");
+                    Decision::Refused(LoginFailure::NotInSource)
+                }
+                change => Decision::Accepted(change?),
+            },
             Answer::Wrong => Decision::Refused(LoginFailure::WrongPassword),
-            Answer::Disabled => Decision::Refused(LoginFailure::DisabledInSource),
+            Answer::Disabled(_) => Decision::Refused(LoginFailure::DisabledInSource),
             Answer::Unknown => Decision::Refused(LoginFailure::NotInSource),
         })
     }
@@ -183,11 +190,21 @@ impl Sources {
             return Ok(None);
         };
         for earlier in order.before(holder) {
-            if earlier.checks_passwords && earlier.knows_at_once(jid).await && !self.is_protected(account).await? {
+            if earlier.checks_passwords
+                && let Some(Answer::Accepted(person) | Answer::Disabled(person)) = earlier.find_at_once(jid).await
+                && !self.is_protected(account).await?
+                && self.may_take_over(earlier, jid, account, &person)
+            {
                 return Ok(Some(earlier));
             }
         }
         Ok(Some(holder))
+    }
+
+    /// Whether a backend's user may have this account, which has no role. A twin must neither block the real user's
+    /// login nor cause their password to be sent to that backend.
+    fn may_take_over(&self, source: &Source, jid: &Jid, account: Option<&Existing>, person: &Person) -> bool {
+        account.is_none_or(|account| self.verdict(&Claim::new(source, jid, account, person), false).is_ok())
     }
 
     async fn log_in_by_token(
@@ -231,12 +248,15 @@ impl Sources {
             return self.admit(source, jid, account, person).await;
         }
         // The account stays with its source, which must agree.
-        let change = match self.log_in(order, jid, account.as_ref(), None).await? {
-            Decision::Local => AccountChange::SameCredentials,
-            Decision::Accepted(change) => change,
+        let (change, current) = match self.log_in(order, jid, account.as_ref(), None).await? {
+            Decision::Local => (AccountChange::SameCredentials, account),
+            Decision::Accepted(change) => (change, None),
             _ => return Err(SourceError::Entry(no_active_account())),
         };
-        self.pin_subject(jid, person).await.map(|()| change)
+        Ok(match self.link_shared(source, jid, current, person).await? {
+            Link::Same | Link::First => change,
+            Link::Replacement => AccountChange::NewCredentials,
+        })
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Sources {
     /// Name of this server, for the audit log.
     pub(crate) node: String,
     pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<Order>>>,
+    /// The rules for reserved and look-alike names.
+    pub(crate) name_rules: ArcSwap<auth::Settings>,
     /// Questions about recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
     pub(crate) lookups: Semaphore,
@@ -63,6 +65,7 @@ impl Sources {
             tls,
             node,
             hosts: ArcSwap::default(),
+            name_rules: ArcSwap::default(),
             lookup_rate: KeyedRate::new(&logins::LOOKUPS),
             lookups: Semaphore::new(logins::LOOKUPS_AT_ONCE),
             refreshes: RwLock::default(),
@@ -82,6 +85,11 @@ impl Sources {
         let hosts = settings.by_host().into_iter();
         let hosts = hosts.map(|(host, configs)| (host, Arc::new(self.order_of(&configs))));
         self.hosts.store(Arc::new(hosts.collect()));
+    }
+
+    /// Applies these settings' rules for reserved and look-alike names to the accounts that backends create.
+    pub fn set_name_rules(&self, settings: auth::Settings) {
+        self.name_rules.store(Arc::new(settings));
     }
 
     /// Uses these sources and no others, before the own accounts of this host. It is for tests.
@@ -220,7 +228,7 @@ impl Sources {
             .await?)
     }
 
-    /// Fails with a [`SourceError::Entry`] if a source may not have the account at this address.
+    /// Fails with a [`SourceError::Entry`] if an earlier source has this address.
     pub(crate) async fn require_claim(
         &self,
         order: &Order,
@@ -241,12 +249,6 @@ impl Sources {
             }
             _ => {}
         }
-        if self.is_protected(account).await? {
-            return Err(SourceError::Entry(text!(
-                "this name belongs to an administrator: the source can take over the account only after the role is \
-                 revoked"
-            )));
-        }
         for earlier in order.before(source).filter(|earlier| earlier.checks_passwords) {
             let answer = earlier.knows(jid).await;
             if answer.map_err(|_| {
@@ -264,8 +266,7 @@ impl Sources {
     /// Whether no source can take an account. Somebody could otherwise get a role by choosing its name in a shop's sign-up
     /// form. And an administrator must be able to repair a source that is away.
     pub(crate) async fn is_protected(&self, account: Option<&Existing>) -> Result<bool, SourceError> {
-        // An account that has never had a password waits for its first source.
-        let Some(account) = account.filter(|it| it.has_keys || it.link.source.is_some()) else {
+        let Some(account) = account else {
             return Ok(false);
         };
         Ok(self.storage.administrators().role(account.id).await?.is_some())
@@ -282,6 +283,12 @@ impl Order {
         let account = account?;
         let linked = account.link.source.as_deref().and_then(|name| self.named(name));
         linked.or_else(|| self.named(SourceConfig::LOCAL).filter(|_| account.has_keys))
+    }
+
+    /// Whether an issuer may log in to the accounts of this account's backend (`accounts_of`).
+    pub(crate) fn is_shared_with(&self, source: &Source, account: &Existing) -> bool {
+        let both = source.issuer().zip(self.holder(Some(account)));
+        both.is_some_and(|(issuer, holder)| issuer.settings.accounts_of.contains(&holder.config.name))
     }
 
     pub(crate) fn before(&self, source: &Source) -> std::slice::Iter<'_, Arc<Source>> {

@@ -68,6 +68,11 @@ pub(crate) struct CommonSettings {
     #[property("cut_domains", "Domains to remove from names", list = SHORT)]
     #[effects(LastingAccess, FullControl, Outbound)]
     cut_domains: Vec<String>,
+    /// Allows reserved and look-alike names, and links existing accounts even if the spelling or domain differs. Leave
+    /// this off if users can choose their own names.
+    #[property("trust_names", "Administrators assign all names")]
+    #[effects(LastingAccess, FullControl)]
+    pub(crate) trusts_names: bool,
     /// Each comparison imports people, profiles and groups, and ends the sessions of people who have left.
     #[property("refresh_secs", "Time between two comparisons", range = 10..=DAY)]
     #[default(Duration::from_mins(15))]
@@ -270,16 +275,16 @@ impl Source {
         }
     }
 
-    /// The same, for the account of another source, whose login must not wait. The comparison finds what this misses.
-    pub(crate) async fn knows_at_once(&self, jid: &Jid) -> bool {
+    /// Looks up the address of another source's account, whose login must not wait. The comparison finds what this misses.
+    pub(crate) async fn find_at_once(&self, jid: &Jid) -> Option<Answer> {
         if self.slow_until.lock().is_some_and(|until| Instant::now() < until) {
-            return false;
+            return None;
         }
-        let answer = timeout(COURTESY_TIMEOUT, self.knows(jid)).await;
+        let answer = timeout(COURTESY_TIMEOUT, self.find(jid, "", None)).await;
         if answer.is_err() {
             *self.slow_until.lock() = Some(Instant::now() + SLOW_FOR);
         }
-        answer == Ok(Ok(true))
+        answer.ok()?.ok()
     }
 
     /// Runs a request within the limits, and notes whether the source answers.

@@ -100,6 +100,8 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
         neither,
     );
     check("PUT", "/sources/other.test/http", &backend, neither);
+    let trusting = json!({ "settings": { "trust_names": true } });
+    check("PUT", "/sources/other.test/http", &trusting, neither);
     check("POST", "/accounts/owner@localhost/password-link", &json!({}), neither);
     check("PUT", "/accounts/owner@localhost/password", &password, neither);
     assert!(wrong.is_empty(), "{wrong:#?}");

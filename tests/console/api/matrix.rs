@@ -210,6 +210,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("DELETE", "/sources/{host}/{name}", OWNER),
     ("POST", "/sources/{host}/{name}/test", OWNER),
     ("POST", "/sources/{host}/{name}/compare", OWNER),
+    ("POST", "/sources/{host}/{name}/relink", LOCAL),
     ("GET", "/s2s", SERVER),
     ("POST", "/s2s/{domain}/test", OWNER),
     ("DELETE", "/s2s/{domain}", OWNER),

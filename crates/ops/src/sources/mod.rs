@@ -4,8 +4,10 @@
 //! |---|---|
 //! | the list, and a comparison on request | here |
 //! | adding, changing, testing and removing a source | `change` |
+//! | linking accounts to new identities | `relink` |
 
 mod change;
+mod relink;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,6 +16,7 @@ use sources::{Settings, SourceConfig, redact_urls};
 use storage::Audit;
 
 pub use change::*;
+pub use relink::RelinkSource;
 pub use sources::{Attempt, KINDS, Kind, LeftOut, ProviderName, SignedOn, SourceError, SourceReport};
 
 use crate::{operation::prelude::*, properties::Property};
@@ -24,6 +27,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<SetSource>();
     table.add::<TestSource>();
     table.add_with_command::<CompareSource>();
+    table.add_with_command::<RelinkSource>();
     table.add_with_command::<RemoveSource>();
 }
 

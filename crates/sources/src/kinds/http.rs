@@ -13,7 +13,7 @@ use crate::{
     AccountSource, Answer, Listing, Person, Profile, SourceError,
     account_source::ENTRIES_MAX,
     accounts::digest,
-    json_client::{Encryption, JsonClient, URL},
+    json_client::{Encryption, JsonClient, URL, identity_in},
     password_hash,
 };
 
@@ -53,6 +53,7 @@ struct Http {
 #[derive(Deserialize)]
 struct User {
     result: Verdict,
+    id: Option<Value>,
     name: Option<String>,
     full_name: Option<String>,
     given_name: Option<String>,
@@ -101,7 +102,7 @@ impl AccountSource for Http {
                 );
             }
             Verdict::Wrong => Answer::Wrong,
-            Verdict::Disabled => Answer::Disabled,
+            Verdict::Disabled => Answer::Disabled(Box::new(user.into_person(name))),
             Verdict::Unknown => Answer::Unknown,
         })
     }
@@ -148,6 +149,7 @@ impl User {
                 family_name: self.family_name.unwrap_or_default(),
                 email: self.email.unwrap_or_default(),
             },
+            identity: identity_in(self.id.as_ref()),
             groups: self.groups,
             password_version: self.password_version.map(|it| password_hash::version(&it.to_string())),
             ..Person::default()

@@ -272,6 +272,8 @@ impl Provider {
         }
         // COMPAT(Keycloak, 26): only the access token has the roles. It needs no check, because it came from the provider.
         let mut all = Claims::unverified(&tokens.access_token);
+        // §8: the access token may have another subject than the one issued to this client.
+        all.0.remove("sub");
         all.0
             .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
         Ok(Some(all))

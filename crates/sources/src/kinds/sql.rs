@@ -8,7 +8,7 @@ use text::{StaticText, Translatable, text};
 
 use super::{Kind, Network, Opened, TEXT, required};
 use crate::{
-    AccountSource, Answer, LeftOut, Listing, Person, Profile, SourceError,
+    AccountSource, Answer, Identity, LeftOut, Listing, Person, Profile, SourceError,
     account_source::ENTRIES_MAX,
     password_hash::{self, PasswordChecker},
     report::EXAMPLES_MAX,
@@ -35,7 +35,8 @@ struct Settings {
     password: String,
     /// Returns the stored password, with ? standing for the name: SELECT password FROM users WHERE name = ?. An
     /// optional column named disabled can stop the person from logging in. An optional column named login returns the
-    /// name as stored; without this column, MySQL also accepts zoe for zoë.
+    /// name as stored; without this column, MySQL also accepts zoe for zoë. Return the primary key in a column named
+    /// id, so that a new user cannot inherit the account of a former user with the same name.
     #[property("password_query", "Query for the password", text = TEXT, lines)]
     password_query: String,
     /// With auto, the stored hash must name its method: bcrypt, Argon2, PBKDF2 or SHA-crypt. Several types are applied
@@ -101,19 +102,25 @@ impl AccountSource for Sql {
             .unwrap_or_default();
         let row = match &rows[..] {
             [] => return Ok(Answer::Unknown),
-            [row] if is_disabled(row) => return Ok(Answer::Disabled),
             [row] => row,
             _ => return Err(SourceError::ambiguous(name)),
         };
+        let name = named_column(row, "login").unwrap_or(name);
+        let identity = Identity::from_id(named_column(row, "id").unwrap_or_default());
+        if is_disabled(row) {
+            return Ok(Answer::Disabled(Box::new(Person {
+                name: name.to_owned(),
+                identity,
+                ..Person::default()
+            })));
+        }
         let stored = column(row, 0);
         if let Some(password) = password
             && !self.passwords.is_correct(password, &stored).await?
         {
             return Ok(Answer::Wrong);
         }
-        let login = row.iter().skip(1).find(|(column, _)| column == "login");
-        let name = login.map_or(name, |(_, written)| written);
-        Ok(Answer::Accepted(Box::new(self.person(name, &stored).await?)))
+        Ok(Answer::Accepted(Box::new(self.person(name, identity, &stored).await?)))
     }
 
     async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
@@ -164,7 +171,7 @@ impl Sql {
             .ok_or_else(|| SourceError::Entry(password_hash::unknown_form()))
     }
 
-    async fn person(&self, name: &str, stored_password: &str) -> Result<Person, SourceError> {
+    async fn person(&self, name: &str, identity: Identity, stored_password: &str) -> Result<Person, SourceError> {
         let profile = self
             .rows("profile_query", &self.settings.profile_query, name, 2)
             .await?;
@@ -179,6 +186,7 @@ impl Sql {
             .await?;
         Ok(Person {
             name: name.to_owned(),
+            identity,
             profile: Profile {
                 full_name: column(&profile, 0),
                 email: column(&profile, 1),
@@ -210,6 +218,12 @@ impl Sql {
 
 fn column(row: &ForeignRow, position: usize) -> String {
     row.get(position).map(|(_, value)| value.clone()).unwrap_or_default()
+}
+
+/// An optional column after the password.
+fn named_column<'a>(row: &'a ForeignRow, name: &str) -> Option<&'a str> {
+    let found = row.iter().skip(1).find(|(column, _)| column == name);
+    found.map(|(_, value)| value.as_str())
 }
 
 fn is_disabled(row: &ForeignRow) -> bool {

@@ -83,7 +83,7 @@ impl AccountSource for FakeSource {
         }
         Ok(match state.people.iter().find(|(person, _)| person.name == name) {
             None => Answer::Unknown,
-            Some((_, None)) => Answer::Disabled,
+            Some((person, None)) => Answer::Disabled(Box::new(person.clone())),
             Some((_, Some(known))) if password.is_some_and(|password| password != known) => Answer::Wrong,
             Some((person, _)) => Answer::Accepted(Box::new(person.clone())),
         })

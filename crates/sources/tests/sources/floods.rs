@@ -67,3 +67,15 @@ async fn repeated_wrong_password_is_throttled_without_affecting_the_office() {
     assert!(repeats < 60, "{repeats} of 200 repeats reached the backend");
     assert_eq!(world.authenticator.limited_sources()[0].source.network, office.address);
 }
+
+#[tokio::test]
+async fn guess_at_an_account_awaiting_takeover_costs_one_lookup() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("romeo", Some("montague"));
+
+    assert!(world.plain("romeo", "guess").await.is_err());
+    let state = staff.state.lock();
+    assert_eq!(state.seen_passwords, ["guess"]);
+    assert_eq!(state.questions, 2, "the lookup and the password check");
+}

@@ -36,7 +36,7 @@ impl World {
             left_at: has_left.then(|| self.storage.now()),
             display_name: String::new(),
         };
-        accounts.relink(account.id, &account.link, &link, false).await.unwrap();
+        accounts.relink(account.id, &account.link, &link, None).await.unwrap();
     }
 }
 

@@ -14,6 +14,7 @@ mod ldap;
 mod order;
 mod outages;
 mod revocation;
+mod relink;
 mod sign_on;
 mod sql;
 mod tokens;

@@ -428,7 +428,7 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
     };
     assert!(
         accounts
-            .relink(dora, &SourceLink::default(), &link, false)
+            .relink(dora, &SourceLink::default(), &link, None)
             .await
             .unwrap()
     );

@@ -4,6 +4,12 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use jiff::Timestamp;
 use ldap3::SearchEntry;
 
+use crate::Identity;
+
+/// Attributes with an entry's stable ID: Active Directory, 389 Directory Server, and RFC 4530. Vendor attributes come
+/// first, because a server upgrade can add `entryUUID` to existing entries.
+pub(super) const IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
+
 /// Attributes that say whether an account is disabled: of Active Directory, 389 Directory Server, OpenLDAP and Unix.
 pub(super) const STATUS: [&str; 5] = [
     "userAccountControl",
@@ -54,6 +60,15 @@ pub(super) fn bytes(entry: &SearchEntry, attribute: &str) -> Option<Vec<u8>> {
     let binary = entry.bin_attrs.iter();
     let mut binary = binary.filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
     binary.next().and_then(|(_, values)| values.first().cloned())
+}
+
+/// The first stable ID of an entry, hex-encoded. `ldap3` returns a binary GUID as text if it happens to be valid UTF-8.
+pub(super) fn identity(entry: &SearchEntry) -> Identity {
+    let id = IDS
+        .iter()
+        .map(|attribute| bytes(entry, attribute).unwrap_or_else(|| value(entry, attribute).as_bytes().to_vec()))
+        .find(|id| !id.is_empty());
+    id.map_or(Identity::Name, |id| Identity::Id(HEXLOWER_PERMISSIVE.encode(&id)))
 }
 
 /// Moves the values of an attribute such as `member;range=0-1499` to `members`. Returns whether more follow.
@@ -156,6 +171,14 @@ pub(super) mod tests {
                 "{attribute}={value}"
             );
         }
+    }
+
+    #[test]
+    fn binary_guid_is_an_identity() {
+        let mut user = entry("cn=kim", &[]);
+        assert_eq!(identity(&user), Identity::Name);
+        user.bin_attrs.insert("objectguid".to_owned(), vec![vec![0xff, 0]]);
+        assert_eq!(identity(&user), Identity::from_id("ff00"));
     }
 
     #[test]

@@ -129,7 +129,7 @@ impl AccountSource for Directory {
             return Ok(Answer::Unknown);
         };
         if entry::is_disabled(&entry, jiff::Timestamp::now()) {
-            return Ok(Answer::Disabled);
+            return Ok(Answer::Disabled(Box::new(self.person(&entry, &name))));
         }
         if let Some(password) = password {
             let bound = connection.bind(&entry.dn, password).await?;
@@ -213,6 +213,7 @@ impl Directory {
         ];
         let fixed = ["givenName", "sn"]
             .into_iter()
+            .chain(entry::IDS)
             .chain(STATUS)
             .chain(PASSWORD_CHANGED)
             .chain(entry::KIND);
@@ -235,6 +236,7 @@ impl Directory {
         };
         Person {
             name: name.to_owned(),
+            identity: entry::identity(entry),
             profile: Profile {
                 full_name: full_name.to_owned(),
                 given_name: part("givenName"),

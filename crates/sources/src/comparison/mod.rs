@@ -3,12 +3,13 @@
 //! Nobody is logged out for missing in a list: the source is asked about each such account. So a list that is cut short
 //! ends no session by mistake, and keeps no dismissed person online.
 
+mod matching;
+
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
 use protocol::Jid;
 use storage::{Group, Groups, HostId};
 use text::{Text, Translatable, text};
@@ -19,8 +20,9 @@ use tokio::{
 
 use crate::{
     Answer, Listing, Person, SourceConfig, SourceError, SourceReport, Sources,
-    accounts::{Occasion, known_name, reserved},
+    accounts::Occasion,
     groups::Memberships,
+    identity::{Claim, Refusal},
     logins::person_in_token,
     registry::{Existing, Order},
     report::EXAMPLES_MAX,
@@ -51,8 +53,10 @@ struct Comparison<'a> {
     accounts: HashMap<Jid, (Existing, bool)>,
     /// People who may log in.
     people: BTreeMap<Jid, Person>,
-    /// Addresses of those who may not.
-    refused: Vec<Jid>,
+    /// Addresses of those who may not, with the entry if it is only disabled.
+    refused: BTreeMap<Jid, Option<Person>>,
+    /// Names of entries that map to one of this source's accounts, but are not its identity.
+    conflicts: BTreeMap<Jid, BTreeMap<String, Refusal>>,
     memberships: Memberships,
     stored_groups: Vec<Group>,
     report: SourceReport,
@@ -127,7 +131,8 @@ impl<'a> Comparison<'a> {
             source,
             accounts: HashMap::new(),
             people: BTreeMap::new(),
-            refused: Vec::new(),
+            refused: BTreeMap::new(),
+            conflicts: BTreeMap::new(),
             memberships: Memberships::default(),
             stored_groups: Vec::new(),
             report: SourceReport::default(),
@@ -158,7 +163,7 @@ impl<'a> Comparison<'a> {
             _ => match source.find(&source.address_of(name)?, name, password).await? {
                 Answer::Accepted(person) => *person,
                 Answer::Wrong => return Err(text!("wrong password").into()),
-                Answer::Disabled => return Err(disabled().into()),
+                Answer::Disabled(_) => return Err(disabled().into()),
                 Answer::Unknown => return Err(text!("this name was not found in the source").into()),
             },
         };
@@ -171,6 +176,18 @@ impl<'a> Comparison<'a> {
             self.sources
                 .require_claim(self.order, source, &jid, account.as_ref())
                 .await?;
+        }
+        match &account {
+            Some(account) if self.order.is_shared_with(source, account) => {
+                self.sources
+                    .identify(&Claim::new(source, &jid, account, &person).shared())
+                    .await?;
+            }
+            _ => {
+                self.sources
+                    .require_identity(source, &jid, account.as_ref(), &person)
+                    .await?;
+            }
         }
         self.report.add_person(&jid, &person);
         self.report.verdict = Some(match password {
@@ -210,21 +227,27 @@ impl<'a> Comparison<'a> {
         for entry in listing.left_out {
             self.report.leave_out(&entry.name, entry.why);
         }
-        self.name_people(listing.people).await;
+        let inactive: HashSet<Jid> = listing
+            .disabled
+            .iter()
+            .filter_map(|name| self.source.address_of(name).ok())
+            .collect();
+        self.name_people(listing.people, &inactive).await;
         let asked = before(
             self.deadline.map(|end| end - TEST_READ_TIME / 6),
-            self.ask_about_missing(&listing.disabled),
+            self.ask_about_missing(&inactive),
         )
         .await;
         self.report.is_sample |= asked.is_none();
+        self.report_conflicts();
         if self.people.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
             let nobody = text!(
                 "the source lists nobody who may log in: check its settings and the permissions of the \
                      account that reads it"
             );
-            if self.refused.len() > VANISHED_MAX {
+            if self.refused.keys().filter(|jid| self.is_active(jid)).count() > VANISHED_MAX {
                 return Err(nobody.into());
-            } else if listing.is_complete {
+            } else if listing.is_complete && self.conflicts.is_empty() {
                 self.report.add_problem(nobody);
             }
         }
@@ -265,75 +288,11 @@ impl<'a> Comparison<'a> {
         self.account(jid).filter(|account| account.belongs_to(self.source))
     }
 
-    /// Gives people their addresses. Of several with the same one, only the person who has the account keeps it.
-    async fn name_people(&mut self, people: Vec<Person>) {
-        let mut by_address: BTreeMap<Jid, Vec<Person>> = BTreeMap::new();
-        for person in people {
-            match self.source.address_of(&person.name) {
-                Ok(jid) => by_address.entry(jid).or_default().push(person),
-                Err(why) => self.report.leave_out(&person.name, why),
-            }
-            consume_budget().await;
-        }
-        for (jid, mut people) in by_address {
-            if people.len() > 1 {
-                let known = known_name(self.own_account(&jid));
-                let is_unique = people.iter().filter(|person| person.name == known).count() == 1;
-                for other in people.extract_if(.., |person| !is_unique || person.name != known) {
-                    self.report
-                        .leave_out(&other.name, text!("several entries would have the address {jid}"));
-                }
-            }
-            self.people.extend(people.pop().map(|person| (jid, person)));
-        }
+    fn is_active(&self, jid: &Jid) -> bool {
+        self.account(jid).is_some_and(|account| account.link.left_at.is_none())
     }
 
-    /// Asks about the accounts that the list does not have.
-    async fn ask_about_missing(&mut self, disabled: &[String]) {
-        let source = self.source;
-        let disabled: std::collections::HashSet<Jid> = disabled
-            .iter()
-            .filter_map(|name| source.address_of(name).ok())
-            .collect();
-        let is_open = |jid: &Jid, account: &Existing| match self.order.holder(Some(account)) {
-            _ if account.belongs_to(source) => account.link.left_at.is_none() || !self.report.is_complete,
-            Some(holder) if self.order.before(source).any(|earlier| earlier.name() == holder.name()) => false,
-            _ => disabled.contains(jid) || !self.report.is_complete,
-        };
-        let missing = self
-            .accounts
-            .iter()
-            .filter(|(jid, (account, _))| !self.people.contains_key(*jid) && is_open(jid, account));
-        let missing: Vec<(Jid, String)> = missing
-            .map(|(jid, _)| (jid.clone(), known_name(self.own_account(jid))))
-            .collect();
-        let answers =
-            stream::iter(missing).map(|(jid, name)| async move { (source.find(&jid, &name, None).await, jid) });
-        let (mut answers, mut failures) = (answers.buffer_unordered(ASKED_AT_ONCE), 0);
-        while failures < FAILURES_MAX
-            && let Some((answer, jid)) = answers.next().await
-        {
-            failures = if matches!(answer, Err(SourceError::Failed(_))) {
-                failures + 1
-            } else {
-                0
-            };
-            match answer {
-                Ok(Answer::Accepted(person)) => drop(self.people.insert(jid, *person)),
-                Err(SourceError::Failed(why)) => self.report.add_problem(why),
-                Ok(Answer::Disabled) => self.refused.push(jid),
-                _ if self
-                    .own_account(&jid)
-                    .is_some_and(|account| account.link.left_at.is_none()) =>
-                {
-                    self.refused.push(jid);
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Leaves out the people whose names belong to other sources.
+    /// Leaves out the people whose names belong to other sources or identities, or are reserved.
     async fn keep_own_people(&mut self) {
         let mut has_failed = false;
         for (jid, person) in std::mem::take(&mut self.people) {
@@ -342,7 +301,11 @@ impl<'a> Comparison<'a> {
                 continue;
             }
             let is_taken_over = account.is_some() && !is_own;
-            match self.sources.require_claim(self.order, self.source, &jid, account).await {
+            let mut allowed = self.sources.require_claim(self.order, self.source, &jid, account).await;
+            if allowed.is_ok() {
+                allowed = self.sources.require_identity(self.source, &jid, account, &person).await;
+            }
+            match allowed {
                 Ok(()) => {
                     self.report.taken_over_count += u64::from(is_taken_over);
                     self.report.add_person(&jid, &person);
@@ -407,13 +370,13 @@ impl<'a> Comparison<'a> {
     /// Those who have left come first: it is the part that must not wait.
     async fn write(&mut self, host: HostId) -> Result<(), SourceError> {
         let (sources, source) = (self.sources, self.source);
-        for jid in &self.refused {
+        for (jid, entry) in &self.refused {
             let account = &self.accounts[jid].0;
             if sources
                 .require_claim(self.order, source, jid, Some(account))
                 .await
                 .is_ok()
-                && let Err(error) = sources.mark_left(source, jid, account).await
+                && let Err(error) = sources.record_departure(source, jid, account, entry.as_ref()).await
             {
                 self.report.add_problem(error.text());
             }
@@ -452,7 +415,7 @@ impl<'a> Comparison<'a> {
         }
         self.memberships
             .known
-            .extend(self.refused.iter().map(|jid| (localpart(jid), self.accounts[jid].0.id)));
+            .extend(self.refused.keys().map(|jid| (localpart(jid), self.accounts[jid].0.id)));
         sources
             .update_groups(source, host, &self.stored_groups, &self.memberships)
             .await
@@ -467,16 +430,18 @@ impl<'a> Comparison<'a> {
         for some in new.chunks(CREATED_AT_ONCE) {
             for ((jid, person), id) in some.iter().zip(self.sources.create(self.source, host, some).await?) {
                 match id {
-                    Some(id) if person.photo_version.as_ref().is_none_or(String::is_empty) => {
+                    Ok(id) if person.photo_version.as_ref().is_none_or(String::is_empty) => {
                         self.memberships.known.insert(localpart(jid), id);
                     }
                     // The update adds the photo. Or a login has just created the account.
-                    _ => match self.sources.account(jid).await?.map(Existing::from) {
-                        Some(account) if account.belongs_to(self.source) => {
+                    created => match self.sources.account(jid).await?.map(Existing::from) {
+                        Some(account)
+                            if account.belongs_to(self.source) && self.verdict(jid, &account, person).is_ok() =>
+                        {
                             self.accounts.insert((*jid).clone(), (account, true));
                         }
                         Some(_) => {}
-                        None => self.report.leave_out(&person.name, reserved()),
+                        None => self.report.leave_out(&person.name, created.err().unwrap_or_default()),
                     },
                 }
             }

@@ -1,0 +1,80 @@
+//! Linking accounts to new identities in an authentication backend.
+
+use super::{entry, find, stored};
+use crate::operation::prelude::*;
+
+/// Link an account, with its data and role, to the user who now has its name in a source.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RelinkSource {
+    /// Domain of the host.
+    pub host: String,
+    /// Name of the source.
+    pub name: String,
+    /// The account to link, such as kim@example.org.
+    #[arg(long, value_name = "ACCOUNT")]
+    pub account: Option<String>,
+    /// The user's exact name in the source, if it is spelled differently.
+    #[arg(long, value_name = "NAME")]
+    pub person: Option<String>,
+    /// Relink all accounts of a rebuilt source whose IDs have changed.
+    #[serde(default)]
+    #[arg(long)]
+    pub all: bool,
+    /// When relinking all accounts, include those of users who are marked as having left.
+    #[serde(default)]
+    #[arg(long)]
+    pub include_leavers: bool,
+}
+
+impl Operation for RelinkSource {
+    const NAME: &str = "source.relink";
+    const ROUTE: Route = Route::post("/sources/{host}/{name}/relink").local();
+    const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    type Output = u64;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let accounts = match (&self.account, &self.person) {
+            (Some(account), Some(person)) => format!("{account} as {person}"),
+            (Some(account), None) => account.clone(),
+            (None, _) if self.include_leavers => "all accounts, including leavers".to_owned(),
+            (None, _) => "all accounts".to_owned(),
+        };
+        Some(entry(&self.host, &self.name).after(accounts))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
+        let settings = stored(cx).await?;
+        find(&settings.by_host(), &self.host, &self.name)?;
+        // This node may not have seen the latest settings yet.
+        cx.sources.configure(&settings);
+
+        let unclear = || {
+            OpsError::invalid(
+                "account",
+                text!("choose either one account of this host, or all accounts"),
+            )
+        };
+        match &self.account {
+            None if self.all && self.person.is_none() => Ok(cx
+                .sources
+                .relink_all(&self.host, &self.name, self.include_leavers)
+                .await?),
+            Some(account) if !self.all => {
+                let jid = cx.account_to_change(account).await?.jid;
+                if jid.domain() != self.host {
+                    return Err(unclear());
+                }
+                cx.sources.relink(&self.name, &jid, self.person.as_deref()).await?;
+                Ok(1)
+            }
+            _ => Err(unclear()),
+        }
+    }
+}
+
+impl Command for RelinkSource {
+    fn print(&self, count: &u64) -> Printout {
+        format!("accounts approved for linking: {count}; SSO and token users must log in within 7 days").into()
+    }
+}
