@@ -87,7 +87,13 @@ fn check_values(machine: &Machine) -> Result<()> {
              --set nodeSelector.disk=fast,tolerations[0].operator=Exists,envFrom[0].secretRef.name=more \
          | kubectl create --dry-run=server --validate=strict --output yaml --filename -"
     ))?;
-    for words in ["\"1000000\"", "database-authority", "disk: fast", "targetPort: acme"] {
+    for words in [
+        "\"1000000\"",
+        "database-authority",
+        "disk: fast",
+        "targetPort: acme",
+        "kind: NetworkPolicy",
+    ] {
         ensure!(accepted.contains(words), "{words} is missing: {accepted}");
     }
     Ok(())

@@ -142,6 +142,14 @@ fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     wait_for_three_servers(machine, SERVERS[0], "alone")?;
     let administrators = list(machine, SERVERS[1], "admin list")?;
     ensure!(administrators.len() == 1, "{administrators:?}");
+    let is_superuser = machine.sh(
+        ". ./.env
+         docker compose exec -T postgres psql postgres://hearth:$POSTGRES_PASSWORD@127.0.0.1/hearth -Atc 'SHOW is_superuser'",
+    )?;
+    ensure!(
+        is_superuser.trim() == "off",
+        "Hearth's database role is a superuser: {is_superuser}"
+    );
 
     log_in_to_console(machine)?;
     submit(machine, "/cluster", "/cluster/switch", "--data to=on")?;

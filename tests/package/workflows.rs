@@ -1,8 +1,8 @@
 //! The workflows for GitHub. Only GitHub can run them; actionlint checks them, and their scripts with ShellCheck.
 
-use std::process::Command;
+use std::{fs, process::Command};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tests::support::child;
 
 use crate::support::repository;
@@ -10,4 +10,28 @@ use crate::support::repository;
 #[test]
 fn actionlint_finds_no_fault() -> Result<()> {
     child::run(Command::new("actionlint").current_dir(repository("")), "").map(drop)
+}
+
+#[test]
+fn actions_are_pinned_by_commit() -> Result<()> {
+    for workflow in workflows()? {
+        for (_, action) in workflow.lines().filter_map(|line| line.split_once("uses: ")) {
+            let revision = action.split(['@', ' ']).nth(1).unwrap_or_default();
+            let is_commit = revision.len() == 40 && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
+            ensure!(is_commit || action.starts_with("./"), "{action} is not pinned");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn advisories_are_checked_on_a_schedule() -> Result<()> {
+    let is_check = |workflow: &String| workflow.contains("cron:") && workflow.contains("check advisories");
+    ensure!(workflows()?.iter().any(is_check));
+    Ok(())
+}
+
+fn workflows() -> Result<Vec<String>> {
+    let files = fs::read_dir(repository(".github/workflows"))?;
+    files.map(|file| Ok(fs::read_to_string(file?.path())?)).collect()
 }

@@ -1,5 +1,6 @@
 //! `hearth import openfire`: people log in with their old passwords, and see what they saw before.
 
+mod access;
 mod errors;
 mod files;
 mod office;

@@ -15,7 +15,7 @@ use transport::PublicUrl;
 use crate::{Fixture, fixture, local, reader};
 
 /// Starts a mail server. Returns its port, and the mails that it takes, each with the commands before it.
-async fn mail_server() -> (u16, UnboundedReceiver<String>) {
+pub(super) async fn mail_server() -> (u16, UnboundedReceiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let (mails, received) = unbounded_channel();
@@ -58,7 +58,7 @@ async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Re
     Ok(())
 }
 
-fn send_to(fixture: &Fixture, port: u16) {
+pub(super) fn send_to(fixture: &Fixture, port: u16) {
     fixture.mailer.configure(&Settings {
         server: "127.0.0.1".to_owned(),
         port,
@@ -70,7 +70,7 @@ fn send_to(fixture: &Fixture, port: u16) {
 }
 
 /// The text of a mail.
-fn text(mail: &str) -> String {
+pub(super) fn text(mail: &str) -> String {
     let (_, encoded) = mail.split_once("\n\n").unwrap();
     String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).unwrap()).unwrap()
 }

@@ -28,6 +28,7 @@ mod permissions;
 mod portable;
 mod properties;
 mod published;
+mod recovery;
 mod registrations;
 mod remote_servers;
 mod reports;

@@ -1,0 +1,145 @@
+//! An import never grants more access than Openfire did.
+
+use std::fs;
+
+use serde_json::Value;
+use tests::support::process::Home;
+
+use super::{assert_has, import};
+
+const STRONG: &str = "Vom Eise befreit";
+/// Salt, `StoredKey` and `ServerKey` for [`STRONG`].
+const STRONG_KEYS: &str = "'c2l4dGVlbiBieXRlcyBvZg==','mbAuU/7Fo6YVoUD/ka9pwIL/vbU=','2r4ON8k7wWAG+zTGFBFSYf0/rhg='";
+/// The same for the password `admin`.
+const WEAK_KEYS: &str = "'c2l4dGVlbiBieXRlcyBvZg==','EXo9eeHK37jqaq/dlaIlFOvUBN0=','1qzvXh0EN1aAYZLmUOuSX4vgO3A='";
+const TABLES: &str = "\
+CREATE MEMORY TABLE OFVERSION(NAME VARCHAR(50),VERSION INTEGER)
+CREATE MEMORY TABLE OFPROPERTY(NAME VARCHAR(100),PROPVALUE VARCHAR(4000))
+CREATE MEMORY TABLE OFUSER(USERNAME VARCHAR(64),PLAINPASSWORD VARCHAR(32),SALT VARCHAR(32),STOREDKEY VARCHAR(32),\
+SERVERKEY VARCHAR(32),ITERATIONS INTEGER)
+INSERT INTO OFVERSION VALUES('openfire',22)
+INSERT INTO OFPROPERTY VALUES('xmpp.domain','localhost')
+";
+
+fn import_rows(home: &Home, rows: &[String], flags: &[&str]) -> anyhow::Result<Value> {
+    let directory = tempfile::tempdir()?;
+    let database = directory.path().join("embedded-db");
+    fs::create_dir(&database)?;
+    fs::write(database.join("openfire.script"), format!("{TABLES}{}", rows.concat()))?;
+    import(home, directory.path(), "localhost", flags)
+}
+
+fn property(name: &str, value: &str) -> String {
+    format!("INSERT INTO OFPROPERTY VALUES('{name}','{value}')\n")
+}
+
+fn user(name: &str, password: &str) -> String {
+    format!("INSERT INTO OFUSER VALUES('{name}','{password}',NULL,NULL,NULL,NULL)\n")
+}
+
+fn user_with_keys(name: &str, keys: &str) -> String {
+    format!("INSERT INTO OFUSER VALUES('{name}',NULL,{keys},4096)\n")
+}
+
+fn run(home: &Home, line: &str) -> anyhow::Result<String> {
+    home.hearth(&line.split(' ').collect::<Vec<_>>(), "a password set in Hearth\n")
+}
+
+#[test]
+fn address_ranges_become_networks() -> anyhow::Result<()> {
+    let home = Home::new()?;
+    let rows = [
+        user("ann", STRONG),
+        property("xmpp.client.login.blocked", "198.51.100.*"),
+        property("xmpp.client.login.allowed", "192.0.2.1-192.0.2.9"),
+        property("adminConsole.access.ip-allowlist", "192.0.2.1-192.0.2.9"),
+    ];
+    import_rows(&home, &rows, &[])?;
+    assert_has(&run(&home, "property get connections.blocked")?, &["198.51.100.0/24"]);
+    for name in ["c2s.allowed", "console.allowed"] {
+        let value = run(&home, &format!("property get {name}"))?;
+        assert_has(&value, &["192.0.2.1", "192.0.2.2/31", "192.0.2.4/30", "192.0.2.8/31"]);
+    }
+    Ok(())
+}
+
+#[test]
+fn unconvertible_restriction_stops_the_import_until_the_operator_sets_it() -> anyhow::Result<()> {
+    for (old, value, new) in [
+        ("xmpp.client.login.allowed", "10.*.0.1", "c2s.allowed"),
+        ("adminConsole.access.ip-blocklist", "192.0.2.1", "console.allowed"),
+    ] {
+        let home = Home::new()?;
+        import_rows(&home, &[user("ann", STRONG)], &["--dry-run"])?;
+        let rows = [user("ann", STRONG), property(old, value)];
+        for flags in [&["--dry-run"][..], &[]] {
+            let stopped = import_rows(&home, &rows, flags).unwrap_err();
+            assert_has(&format!("{stopped:#}"), &[old, new]);
+        }
+        assert!(run(&home, "account show ann@localhost").is_err());
+
+        run(&home, &format!("property set {new} 10.0.0.0/8"))?;
+        import_rows(&home, &rows, &[])?;
+        run(&home, "account show ann@localhost")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn weak_password_gets_no_role_until_it_is_replaced() -> anyhow::Result<()> {
+    let home = Home::new()?;
+    let rows = [
+        property("admin.authorizedUsernames", "admin,hashed,boss,chief"),
+        user("admin", "admin"),
+        user_with_keys("hashed", WEAK_KEYS),
+        user("boss", STRONG),
+        user_with_keys("chief", STRONG_KEYS),
+    ];
+    let dry_run = import_rows(&home, &rows, &["--dry-run"])?;
+    import_rows(&home, &rows, &[])?;
+    let owners = run(&home, "admin list")?;
+    assert_has(&owners, &["boss@", "chief@"]);
+    assert!(!owners.contains("admin@") && !owners.contains("hashed@"), "{owners}");
+    let groups = dry_run["notes"].as_array().unwrap();
+    let weak = groups
+        .iter()
+        .map(Value::to_string)
+        .find(|group| group.contains("too weak"));
+    assert_has(&weak.unwrap(), &["access: admin", "access: hashed"]);
+
+    let grant = "admin grant admin@localhost --role owner";
+    assert_has(&format!("{:#}", run(&home, grant).unwrap_err()), &["too weak"]);
+    run(&home, "account password admin@localhost --password-stdin")?;
+    run(&home, grant).map(drop)
+}
+
+#[test]
+fn later_import_gives_an_administrator_no_weak_password() -> anyhow::Result<()> {
+    let home = Home::new()?;
+    let first = import_rows(&home, &[user("admin", STRONG)], &[])?;
+    assert_eq!(first["counts"]["passwords"]["new"], 1);
+    let second = import_rows(&home, &[user("admin", "admin")], &[])?;
+    assert_eq!(second["counts"]["passwords"]["new"], 0);
+    Ok(())
+}
+
+#[test]
+fn existing_account_with_another_password_is_not_promoted() -> anyhow::Result<()> {
+    let home = Home::new()?;
+    import_rows(&home, &[user("imported", STRONG)], &[])?;
+    run(&home, "account password imported@localhost --password-stdin")?;
+    run(&home, "account add added@localhost --password-stdin")?;
+    let rows = [
+        property("admin.authorizedUsernames", "imported,added,boss"),
+        user("imported", STRONG),
+        user("added", STRONG),
+        user("boss", STRONG),
+    ];
+    let dry_run = import_rows(&home, &rows, &["--dry-run"])?;
+    import_rows(&home, &rows, &[])?;
+    let owners = run(&home, "admin list")?;
+    assert_has(&owners, &["boss@"]);
+    assert!(!owners.contains("imported@") && !owners.contains("added@"), "{owners}");
+    assert_eq!(dry_run["counts"]["administrators"]["left_out"], 2);
+    Ok(())
+}
