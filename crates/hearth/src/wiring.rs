@@ -187,6 +187,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             authenticator: authenticator.clone(),
             settings: settings.live(),
             public_url: Arc::clone(&links.public_url),
+            mailer: links.mailer.clone(),
         },
         logins: Logins::new(
             storage.clone(),

@@ -71,6 +71,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &logins::SIGN_ONS,
     &self_service::RESET_REQUESTS,
     &self_service::RESET_MAILS,
+    &self_service::CONFIRMATION_MAILS,
     &self_service::EXPORTS,
 ];
 

@@ -17,9 +17,7 @@ use text::{Text, text};
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::{
-    AccountSource, Kind, Settings, SourceConfig, SourceError,
-    issuer::Issuer,
-    logins,
+    AccountSource, Kind, Settings, SourceConfig, SourceError, logins,
     source::{CommonSettings, Source},
 };
 
@@ -163,22 +161,6 @@ impl Sources {
             .with_passwords()
             .iter()
             .any(|source| source.outage().is_some())
-    }
-
-    /// Whether an issuer can log in to the accounts whose passwords are stored here.
-    #[must_use]
-    pub fn shares_own_accounts(&self, host: &str) -> bool {
-        let is_shared = |issuer: &Issuer| {
-            issuer
-                .settings
-                .accounts_of
-                .iter()
-                .any(|name| name == SourceConfig::LOCAL)
-        };
-        self.order(host)
-            .0
-            .iter()
-            .any(|source| source.issuer().is_some_and(is_shared))
     }
 
     pub(crate) fn order_of(&self, configs: &[SourceConfig]) -> Order {

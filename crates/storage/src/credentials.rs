@@ -161,6 +161,13 @@ impl Accounts {
         if !is_met {
             return Ok(None);
         }
+        let is_recovery = match condition {
+            Some(Condition::Link(token_hash)) => tx.is_recovery_link(account, token_hash).await?,
+            Some(Condition::Version(..)) | None => false,
+        };
+        if !is_recovery {
+            tx.suspend_recovery_address(account).await?;
+        }
         put_credentials(&mut tx, account, to).await?;
         tx.execute(READMIT, args![account]).await?;
         tx.revoke_within(Holders::Account(account), RevocationEvent::PasswordChanged, extent)

@@ -90,6 +90,7 @@ mod private;
 mod properties;
 mod pubsub;
 mod push_services;
+mod recovery_addresses;
 mod registrations;
 mod reported_warnings;
 mod reports;
@@ -190,6 +191,7 @@ pub use pubsub::{
     PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
 };
 pub use push_services::{PushDevice, PushService, PushServiceId, PushServices, PushState};
+pub use recovery_addresses::{RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};

@@ -118,6 +118,7 @@ impl Parts {
         );
         let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         let files = testkit::uploads::Uploads::new(&storage).files;
+        let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
             import: ops::imports::RunningImport::default(),
             acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
@@ -146,6 +147,7 @@ impl Parts {
                 authenticator: authenticator.clone(),
                 settings: Arc::default(),
                 public_url,
+                mailer: mailer.clone(),
             },
             logins: Logins::new(
                 storage.clone(),
@@ -154,7 +156,7 @@ impl Parts {
                 Arc::clone(&console),
                 sealing.clone(),
             ),
-            mailer: mail::Mailer::new(Arc::new(Vec::<PathBuf>::new)),
+            mailer,
             rooms: Arc::new(NoRooms("conference".to_owned())),
             router: self.router,
             server: ThisServer::new(storage.clone(), Arc::new(NoServer), console),

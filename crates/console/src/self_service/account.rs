@@ -7,7 +7,7 @@ use axum::{
 };
 use ops::{
     OpsError,
-    self_service::{OwnAccount, User},
+    self_service::{AddressUpdate, OwnAccount, User},
 };
 
 use super::{Answer, PATH, Visit, error_text, login};
@@ -51,7 +51,7 @@ struct DevicePage<'a> {
 }
 
 /// The notices after changes, by their words in the query.
-const NOTICES: [(&str, Label); 4] = [
+const NOTICES: [(&str, Label); 6] = [
     ("device", Label("The device is logged out.")),
     (
         "known-device",
@@ -65,6 +65,11 @@ const NOTICES: [(&str, Label); 4] = [
         Label("Your password was changed. Use the new password to log in to your chat apps again."),
     ),
     ("mail", Label("The mail address was saved.")),
+    (
+        "mail-sent",
+        Label("To confirm the address, open the link that was just sent to it."),
+    ),
+    ("mail-removed", Label("The recovery address was removed.")),
 ];
 
 pub(super) async fn page(visit: Visit) -> Answer {
@@ -116,7 +121,9 @@ pub(super) async fn set_reset_address(visit: Visit, user: User) -> Answer {
         .set_reset_address(&user, &present, &mail, visit.client)
         .await
     {
-        Ok(()) => Ok(Redirect::to(&done("mail")).into_response()),
+        Ok(AddressUpdate::Active) => Ok(Redirect::to(&done("mail")).into_response()),
+        Ok(AddressUpdate::ConfirmationSent) => Ok(Redirect::to(&done("mail-sent")).into_response()),
+        Ok(AddressUpdate::Removed) => Ok(Redirect::to(&done("mail-removed")).into_response()),
         Err(error) => show(&visit, &user, Some(error)).await,
     }
 }

@@ -5,9 +5,11 @@
 //! | the routes, and the checks of every request | here |
 //! | logging in and out; a forgotten password | `login` |
 //! | the page of an account, and its forms | `account` |
+//! | confirming a recovery address | `recovery` |
 
 mod account;
 mod login;
+mod recovery;
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -24,7 +26,7 @@ use ops::{
     OpsError,
     accounts::Password,
     logins::Token,
-    self_service::{SelfService, User},
+    self_service::{CONFIRMATION_PATH, SelfService, User},
 };
 use tokio_util::task::TaskTracker;
 
@@ -80,6 +82,7 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTrac
         .route("/account/devices/end", user_form(account::end_device))
         .route("/account/password", user_form(account::change_password))
         .route("/account/mail", user_form(account::set_reset_address))
+        .route(CONFIRMATION_PATH, page(recovery::page).merge(form(recovery::confirm)))
         .route("/account/export", user_form(account::export))
         .route(sign_on::PATH, page(login::sign_on))
         .route(sign_on::CALLBACK, page(login::signed_on))

@@ -14,7 +14,7 @@ pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
 
 use crate::{
     Success,
-    accounts::{ShowVcard, new_card},
+    accounts::new_card,
     lookup::{FoundAccount, account_address, find_account},
     operation::prelude::*,
 };
@@ -24,7 +24,12 @@ pub(crate) fn job(services: &Services) -> Job {
         StaticText("Delete old invitations"),
         HOUR,
         services.storage.clone(),
-        |storage| async move { Ok(Done::deleted(storage.invitations().delete_expired().await?)) },
+        |storage| async move {
+            let confirmations = storage.accounts().delete_expired_recovery_confirmations().await?;
+            Ok(Done::deleted(
+                confirmations + storage.invitations().delete_expired().await?,
+            ))
+        },
     )
 }
 
@@ -337,7 +342,7 @@ impl Operation for CreatePasswordLink {
     }
 }
 
-/// Send a link for a new password to the mail address in the vCard of an account.
+/// Email a password reset link to an account's confirmed recovery address.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct MailPasswordLink {
     /// Bare JID of the account.
@@ -368,10 +373,12 @@ impl Operation for MailPasswordLink {
 
     async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
         let Self { jid: account, days } = self;
-        let address = cx.call(ShowVcard { jid: account.clone() }).await?.fields.email;
-        if address.trim().is_empty() {
-            return Err(OpsError::Refused(text!("the vCard of {account} has no email address")));
-        }
+        let found = cx.account_to_change(&account).await?;
+        let Some(address) = found.active_recovery_address(&cx).await? else {
+            return Err(OpsError::Refused(text!(
+                "{account} has no active recovery address: create a link and deliver it yourself"
+            )));
+        };
         let links = cx
             .call(CreatePasswordLink {
                 jid: account.clone(),
@@ -379,7 +386,7 @@ impl Operation for MailPasswordLink {
             })
             .await?;
         let period = counted(days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days");
-        send_or_revoke(cx, &address, &account, links, &period).await?;
+        send_or_revoke(cx, &address, &found, links, &period).await?;
         Ok(SentPasswordLink { jid: account, address })
     }
 }
@@ -398,24 +405,24 @@ impl Operation for MailResetLink {
     type Output = ();
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let FoundAccount { jid, account } = self.found;
+        let account = &self.found.account;
         let new = NewInvitation {
             account: Some(account.id),
             expires_at: storage::later(cx.now(), HOUR),
             ..for_one(cx, account.host, InvitationPurpose::Password, 0)
         };
-        send_or_revoke(cx, &self.to, jid.as_str(), add(cx, new).await?, "an hour").await
+        send_or_revoke(cx, &self.to, &self.found, add(cx, new).await?, "an hour").await
     }
 }
 
 async fn send_or_revoke(
     cx: Call<'_>,
     to: &str,
-    account: &str,
+    found: &FoundAccount,
     links: CreatedInvitation,
     period: &str,
 ) -> Result<(), OpsError> {
-    let sent = send_link(cx, to, account, &links, period).await;
+    let sent = send_link(cx, to, found, &links, period).await;
     if sent.is_err() {
         // Nobody has this link.
         cx.call(RevokeInvitation { id: links.id }).await?;
@@ -426,7 +433,7 @@ async fn send_or_revoke(
 async fn send_link(
     cx: Call<'_>,
     to: &str,
-    account: &str,
+    found: &FoundAccount,
     links: &CreatedInvitation,
     period: &str,
 ) -> Result<(), OpsError> {
@@ -435,7 +442,16 @@ async fn send_link(
             "the link would work only on the server's own machine: set the public web address (http.public_url) first"
         )));
     }
-    let text = password_text(account, &links.page, period);
+    let link = parse_id(&links.id, "id")?;
+    if !cx
+        .storage
+        .accounts()
+        .bind_recovery_link(found.account.id, to, link)
+        .await?
+    {
+        return Err(OpsError::NoInvitation);
+    }
+    let text = password_text(found.jid.as_str(), &links.page, period);
     cx.mailer.send(&[to.to_owned()], "Your new password", &text).await?;
     Ok(())
 }

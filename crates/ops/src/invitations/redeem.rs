@@ -35,6 +35,8 @@ pub struct Invitations {
     pub settings: Arc<ArcSwap<InvitationSettings>>,
     /// Beginning of the links.
     pub public_url: Arc<PublicUrl>,
+    /// Sends the notice after a password reset.
+    pub mailer: mail::Mailer,
 }
 
 /// Settings of the invitations that users make in their chat client.
@@ -185,7 +187,24 @@ impl Invitations {
             self.sessions.access_changed(&jid, account).await;
         }
         tracing::info!(account = address, "a user set a new password with a link");
+        if let Err(error) = self.send_reset_notice(account, &address).await {
+            tracing::warn!(account = address, %error, "could not send a password reset notice");
+        }
         Ok(address)
+    }
+
+    async fn send_reset_notice(&self, account: AccountId, jid: &str) -> Result<(), OpsError> {
+        let Some(recovery) = self.storage.accounts().recovery_address(account).await? else {
+            return Ok(());
+        };
+        let body = format!(
+            "The password for your chat account {jid} was reset, and all devices were logged out.\n\n\
+             If you did not do this, contact your administrator now.\n"
+        );
+        self.mailer
+            .send(&[recovery.address], "Your password was reset", &body)
+            .await?;
+        Ok(())
     }
 
     async fn found(&self, token: &str) -> Result<(InvitationToken, Invitation), OpsError> {
@@ -199,7 +218,7 @@ impl Invitations {
         self.sessions.forget(jid);
         // The name comes first, because the inviter's client asks for it as soon as it has the contact.
         if !full_name.is_empty() {
-            // The invitation may have brought a card, with the address for a forgotten password.
+            // The invitation may have brought a card, with an email address.
             let invited = self.storage.vcards().get(id).await.ok().flatten();
             let invited = invited.and_then(|card| tree::parse(&card, "").ok());
             let kept = invited

@@ -64,6 +64,11 @@ impl Token {
         self.derived(b"user")
     }
 
+    /// Hash for the database, for links that confirm a recovery address.
+    pub(crate) fn confirmation_hash(&self) -> [u8; 32] {
+        self.derived(b"recovery address")
+    }
+
     /// Hash for the database, for tickets that open the chat page.
     pub(crate) fn ticket_hash(&self) -> [u8; 32] {
         self.derived(b"chat ticket")

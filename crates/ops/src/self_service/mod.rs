@@ -7,10 +7,12 @@
 //! | devices, and their own passwords after single sign-on | `devices` |
 //! | opening the chat page without a second login | `hand_over` |
 //! | the password: changing it, and a link by mail if it is forgotten | `password` |
+//! | the recovery address, which receives that link | `recovery` |
 
 mod devices;
 mod hand_over;
 mod password;
+mod recovery;
 
 use std::{
     net::IpAddr,
@@ -24,9 +26,11 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, sasl::FailureCondition};
 use setting::Properties;
 use sources::SignedOn;
-use storage::{AccountId, DevicePassword, UserSession};
+use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
+pub(crate) use recovery::CONFIRMATION_MAILS;
+pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 use crate::{
     accounts::{Device, Password},
@@ -59,7 +63,7 @@ pub struct SelfServiceSettings {
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
-    /// Users get a link at the email address in their vCard. Requires a mail server. Never applies to administrators.
+    /// Users get a link at their confirmed recovery address. Requires a mail server. Never applies to administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
     #[effects(LastingAccess)]
     #[default(true)]
@@ -76,6 +80,7 @@ pub struct SelfService {
     exports: KeyedRate<AccountId>,
     reset_requests: KeyedRate<IpAddr>,
     reset_mails: KeyedRate<()>,
+    confirmation_mails: KeyedRate<recovery::MailBudget>,
 }
 
 /// A user who is logged in.
@@ -97,8 +102,10 @@ pub struct OwnAccount {
     pub can_change_password: bool,
     /// Whether the user can get a password for one device.
     pub can_add_device: bool,
-    /// Mail address for a forgotten password; may be empty. `None` if the user cannot get such a mail.
-    pub reset_address: Option<String>,
+    /// Whether the user can set a recovery address.
+    pub can_recover: bool,
+    /// The confirmed recovery address.
+    pub recovery_address: Option<RecoveryAddress>,
 }
 
 impl SelfService {
@@ -111,6 +118,7 @@ impl SelfService {
             exports: KeyedRate::new(&EXPORTS),
             reset_requests: KeyedRate::new(&RESET_REQUESTS),
             reset_mails: KeyedRate::new(&RESET_MAILS),
+            confirmation_mails: KeyedRate::new(&CONFIRMATION_MAILS),
         }
     }
 
@@ -232,7 +240,13 @@ impl SelfService {
             is_in_source,
             can_change_password: !is_in_source && self.settings.load().allows_password_change,
             can_add_device: is_in_source && provider_of(&user.session).is_some(),
-            reset_address: self.reset_address(&found).await?,
+            can_recover: found.can_recover(&self.services).await?,
+            recovery_address: self
+                .services
+                .storage
+                .accounts()
+                .recovery_address(found.account.id)
+                .await?,
         })
     }
 

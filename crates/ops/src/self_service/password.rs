@@ -12,7 +12,7 @@ use protocol::Jid;
 use super::{SelfService, User};
 use crate::{
     access::token_reminder,
-    accounts::{Password, ShowVcard, VcardFields},
+    accounts::Password,
     invitations::MailResetLink,
     logins::Token,
     lookup::{FoundAccount, find_account},
@@ -68,7 +68,7 @@ impl SelfService {
                 "only an administrator can change passwords here"
             )));
         }
-        let grant = self.confirm(user, present, from).await?;
+        let grant = self.confirm(&user.found(), present, from).await?;
         let (_, version) = *grant;
         let is_administrator = storage.administrators().role(account.id).await?.is_some();
         authenticator.check_new_password(&account.localpart, new.reveal(), is_administrator)?;
@@ -86,29 +86,6 @@ impl SelfService {
         tracing::info!(account = %user.jid, "a user changed their password");
         self.start_login(grant.map(|(account, _)| (account, version)), None)
             .await
-    }
-
-    /// Sets the mail address in the vCard, which gets the link after a forgotten password. It may be empty.
-    ///
-    /// # Errors
-    /// If the password is wrong, or the address is not valid.
-    #[crate::boxed]
-    pub async fn set_reset_address(
-        &self,
-        user: &User,
-        password: &Password,
-        address: &str,
-        from: IpAddr,
-    ) -> Result<(), OpsError> {
-        if !address.is_empty() && !mail::is_mail_address(address) {
-            return Err(OpsError::Field(text!("this is not an email address")));
-        }
-        self.confirm(user, password, from).await?;
-        let change = |fields| VcardFields {
-            email: address.to_owned(),
-            ..fields
-        };
-        user.found().change_vcard(&self.services, change).await
     }
 
     /// Whether users can ask for a link by mail.
@@ -143,7 +120,7 @@ impl SelfService {
                 tracing::info!(account = %jid, address = %from, "a link for a forgotten password was sent");
             }
             Ok(Some(false)) => {
-                tracing::info!(account = %jid, address = %from, "no link for a forgotten password was sent: the account has no mail address, may not reset its password, or has just got a link");
+                tracing::info!(account = %jid, address = %from, "no link for a forgotten password was sent: the account has no active recovery address, may not reset its password, or has just got a link");
             }
             Err(error) => tracing::warn!(account = %jid, %error, "could not send a link for a forgotten password"),
         }
@@ -163,11 +140,10 @@ impl SelfService {
             jid: jid.clone(),
             account,
         };
-        let Some(to) = self
-            .reset_address(&found)
-            .await?
-            .filter(|to| !to.is_empty() && !has_link)
-        else {
+        if has_link || !self.offers_reset() {
+            return Ok(Some(false));
+        }
+        let Some(to) = found.active_recovery_address(&self.services).await? else {
             return Ok(Some(false));
         };
         let allowed = self.reset_mails.try_spend(&(), MAIL_RATE, Instant::now(), 1);
@@ -178,44 +154,16 @@ impl SelfService {
         Ok(Some(true))
     }
 
-    /// See [`super::OwnAccount::reset_address`].
-    pub(super) async fn reset_address(
-        &self,
-        FoundAccount { jid, account }: &FoundAccount,
-    ) -> Result<Option<String>, OpsError> {
-        let Services {
-            authenticator,
-            sources,
-            storage,
-            ..
-        } = &*self.services;
-        let has_own_password = account.has_keys && authenticator.source_of(jid.domain(), &account.link).is_none();
-        // Whoever reads an administrator's mail must not get the role. And a login that is for chat only can change the
-        // vCard, but must not get the password.
-        if !(self.offers_reset() && has_own_password)
-            || sources.shares_own_accounts(jid.domain())
-            || account.is_locked(storage.now())
-            || storage.administrators().role(account.id).await?.is_some()
-        {
-            return Ok(None);
-        }
-        let card = self
-            .services
-            .call(&Actor::server(), ShowVcard { jid: jid.to_string() })
-            .await?;
-        Ok(Some(card.fields.email.trim().to_owned()))
-    }
-
     /// Checks the password of a user who is logged in: somebody else may sit at the browser. The grant has the
     /// credential version.
-    async fn confirm(
+    pub(super) async fn confirm(
         &self,
-        user: &User,
+        found: &FoundAccount,
         password: &Password,
         from: IpAddr,
     ) -> Result<Grant<(storage::AccountId, i64)>, OpsError> {
         let checked = self
-            .check_password(user.jid.domain(), &user.session.account.localpart, password, from)
+            .check_password(found.jid.domain(), &found.account.localpart, password, from)
             .await?;
         checked.ok_or_else(|| OpsError::Refused(text!("your current password is wrong")))
     }

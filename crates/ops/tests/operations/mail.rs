@@ -5,6 +5,7 @@ use std::{io, mem, path::PathBuf, sync::Arc};
 use ::mail::{Encryption, Mailer, Settings};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ops::{OpsError, invitations::MailPasswordLink, server::TestMail};
+use storage::RecoveryChange;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -76,7 +77,7 @@ pub(super) fn text(mail: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_link_for_a_new_password_goes_to_the_address_in_the_vcard() {
+async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
     let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
     send_to(&fixture, port);
     let address = "a@one.example";
@@ -85,8 +86,19 @@ async fn a_link_for_a_new_password_goes_to_the_address_in_the_vcard() {
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
     let set_address = async |to: &str| {
-        let card = format!("<vCard xmlns='vcard-temp'><EMAIL><USERID>{to}</USERID></EMAIL></vCard>");
-        storage.vcards().set(account, card.as_bytes(), 1000).await.unwrap();
+        let accounts = storage.accounts();
+        let version = accounts.get(account).await.unwrap().unwrap().credentials_version;
+        let request = RecoveryChange::Request {
+            address: to,
+            token_hash: &[1; 32],
+            expires_at: storage::later(storage.now(), storage::days(1)),
+        };
+        for change in [request, RecoveryChange::Confirm(&[1; 32])] {
+            accounts
+                .change_recovery_address(account, version, &change)
+                .await
+                .unwrap();
+        }
     };
     let refused = fixture
         .call(
@@ -98,7 +110,7 @@ async fn a_link_for_a_new_password_goes_to_the_address_in_the_vcard() {
         )
         .await
         .unwrap_err();
-    assert_eq!(refused.to_string(), "the vCard of a@one.example has no email address");
+    assert!(refused.to_string().contains("no active recovery address"), "{refused}");
 
     set_address("nobody@home.example").await;
     let refused = fixture
@@ -198,64 +210,4 @@ async fn only_owners_send_test_mails() {
         .await
         .unwrap();
     assert!(received.recv().await.unwrap().contains("Subject: Test mail"));
-}
-
-#[tokio::test]
-async fn a_forgotten_password_is_reset_by_mail_but_not_that_of_an_administrator() {
-    let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
-    send_to(&fixture, port);
-    let (storage, from) = (&fixture.storage, [192, 0, 2, 1].into());
-    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
-    for name in ["a", "owner", "locked"] {
-        fixture.add(&format!("{name}@one.example")).await;
-        let account = storage.accounts().find(host, name).await.unwrap().unwrap().id;
-        let card = format!("<vCard xmlns='vcard-temp'><EMAIL><USERID>{name}@home.example</USERID></EMAIL></vCard>");
-        storage.vcards().set(account, card.as_bytes(), 1000).await.unwrap();
-        if name == "owner" {
-            storage
-                .administrators()
-                .grant(account, storage::Role::Owner, "test")
-                .await
-                .unwrap();
-        }
-    }
-    fixture
-        .call(&local(), crate::lock_of("locked@one.example", &crate::FOR_GOOD))
-        .await
-        .unwrap();
-    let users = ops::self_service::SelfService::new(Arc::new(fixture.services.clone()), Arc::default());
-    for name in ["owner", "locked", "unknown", "A", "a"] {
-        users.send_reset_link("one.example", name, from).await;
-    }
-    let mail = received.try_recv().unwrap();
-    assert!(mail.contains("RCPT TO:<a@home.example>"), "{mail}");
-    assert!(received.try_recv().is_err(), "one mail for each account at a time");
-
-    let text = text(&mail);
-    let token = text
-        .split_once("/invite/")
-        .unwrap()
-        .1
-        .split_whitespace()
-        .next()
-        .unwrap();
-    let new = crate::password("a new and long one");
-    fixture
-        .invitations
-        .set_password(token, &new, [192, 0, 2, 7].into())
-        .await
-        .unwrap();
-    users.log_in("one.example", "a", &new, from).await.unwrap();
-
-    // A login with a token is for chat only, but can change the address in the vCard.
-    let issuer = serde_json::json!([{"host": "one.example", "name": "app", "kind": "jwt", "settings": {
-        "issuer": "app", "audience": "chat", "secret": "x".repeat(32), "accounts_of": "local",
-    }}]);
-    let values = setting::Values([("sources.list", setting::Value::Text(issuer.to_string()))].into());
-    fixture.sources.configure(&values.read());
-    users.send_reset_link("one.example", "a", from).await;
-    assert!(received.try_recv().is_err());
-    fixture.sources.configure(&sources::Settings::default());
-    users.send_reset_link("one.example", "a", from).await;
-    assert!(received.try_recv().is_ok());
 }

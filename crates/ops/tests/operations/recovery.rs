@@ -5,7 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use ops::{OpsError, invitations::MailPasswordLink, self_service::SelfService, server::TestMail};
+use ops::{
+    OpsError,
+    invitations::{CreatePasswordLink, MailPasswordLink},
+    self_service::SelfService,
+    server::TestMail,
+};
 use storage::AccountId;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -19,6 +24,7 @@ const HOST: &str = "one.example";
 const JID: &str = "a@one.example";
 const FROM: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 const HOME: &str = "a@home.example";
+const NEW_PASSWORD: &str = "a new and long one";
 const THIEF: &str = "thief@evil.example";
 
 /// The account portal of a server with working email and the account [`JID`].
@@ -70,7 +76,7 @@ impl Portal {
     async fn submit(&self, address: &str, current: &str) -> Result<(), OpsError> {
         let current = password(current);
         let token = self.users.log_in(HOST, "a", &current, FROM).await.unwrap();
-        let user = self.users.find(token).await.unwrap().unwrap();
+        let user = self.users.find(token, FROM).await.unwrap().unwrap();
         self.users.set_reset_address(&user, &current, address, FROM).await?;
         Ok(())
     }
@@ -79,6 +85,39 @@ impl Portal {
         self.users.send_reset_link(HOST, "a", FROM).await;
         self.next_mail()
     }
+
+    /// Submits an address, and returns the confirmation token.
+    async fn request(&mut self, address: &str, current: &str) -> String {
+        self.submit(address, current).await.unwrap();
+        let (to, body) = self.next_mail().unwrap();
+        assert_eq!(to, address);
+        token_after("?token=", &body)
+    }
+
+    async fn confirm(&self, token: &str, current: &str) -> Result<(), OpsError> {
+        self.users.confirm_reset_address(token, &password(current), FROM).await
+    }
+
+    /// Sets and confirms the first address. Returns the token of a reset link mailed to it.
+    async fn enrol(&mut self, address: &str) -> String {
+        let token = self.request(address, "secret").await;
+        self.confirm(&token, "secret").await.unwrap();
+        let (to, body) = self.forget_password().await.unwrap();
+        assert_eq!(to, address);
+        token_after("/invite/", &body)
+    }
+
+    async fn reset(&self, token: &str) -> Result<String, OpsError> {
+        self.fixture
+            .invitations
+            .set_password(token, &password(NEW_PASSWORD), FROM)
+            .await
+    }
+}
+
+fn token_after(marker: &str, body: &str) -> String {
+    let (_, rest) = body.split_once(marker).unwrap();
+    rest.split_whitespace().next().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -109,4 +148,154 @@ async fn recovery_address_is_not_published_and_needs_confirmation() {
     assert!(published.is_empty(), "{published:?}");
     assert_eq!(portal.next_mail().unwrap().0, HOME);
     assert_eq!(portal.forget_password().await, None);
+}
+
+#[tokio::test]
+async fn confirmation_needs_the_password_and_works_once() {
+    let mut portal = Portal::start().await;
+    let superseded = portal.request(THIEF, "secret").await;
+    let token = portal.request(HOME, "secret").await;
+    assert!(portal.confirm(&superseded, "secret").await.is_err());
+    assert_eq!(portal.users.pending_reset_address(&token).await.unwrap().address, HOME);
+    assert!(portal.confirm(&token, "guess").await.is_err());
+    portal.confirm(&token, "secret").await.unwrap();
+    assert!(portal.confirm(&token, "secret").await.is_err());
+    assert!(!portal.fixture.document(JID).await.contains(HOME));
+}
+
+#[tokio::test]
+async fn reset_sends_a_notice_and_keeps_the_address() {
+    let mut portal = Portal::start().await;
+    let link = portal.enrol(HOME).await;
+    assert_eq!(portal.forget_password().await, None, "one link at a time");
+    portal.reset(&link).await.unwrap();
+    let (to, notice) = portal.next_mail().unwrap();
+    assert!(to == HOME && notice.contains("was reset"), "{to}: {notice}");
+    portal
+        .users
+        .log_in(HOST, "a", &password(NEW_PASSWORD), FROM)
+        .await
+        .unwrap();
+    assert_eq!(portal.forget_password().await.unwrap().0, HOME);
+}
+
+#[tokio::test]
+async fn replacing_or_removing_an_address_notifies_it_and_revokes_its_links() {
+    let mut portal = Portal::start().await;
+    let link = portal.enrol(HOME).await;
+    let token = portal.request(THIEF, "secret").await;
+    portal.confirm(&token, "secret").await.unwrap();
+    assert_eq!(portal.next_mail().unwrap().0, HOME);
+    assert!(portal.reset(&link).await.is_err());
+
+    let link = token_after("/invite/", &portal.forget_password().await.unwrap().1);
+    portal.submit("", "secret").await.unwrap();
+    assert_eq!(portal.next_mail().unwrap().0, THIEF);
+    assert!(portal.reset(&link).await.is_err());
+    assert_eq!(portal.forget_password().await, None);
+}
+
+#[tokio::test]
+async fn thiefs_address_and_links_stop_working() {
+    #[derive(Debug)]
+    enum After {
+        UserChange,
+        AdministratorChange,
+        AdministratorLink,
+        Promotion,
+    }
+
+    for event in [
+        After::UserChange,
+        After::AdministratorChange,
+        After::AdministratorLink,
+        After::Promotion,
+    ] {
+        let mut portal = Portal::start().await;
+        let link = portal.enrol(THIEF).await;
+        let pending = portal.request("spare@evil.example", "secret").await;
+        match event {
+            After::UserChange => {
+                let old = password("secret");
+                let token = portal.users.log_in(HOST, "a", &old, FROM).await.unwrap();
+                let user = portal.users.find(token, FROM).await.unwrap().unwrap();
+                portal
+                    .users
+                    .change_password(&user, &old, &password(NEW_PASSWORD), FROM)
+                    .await
+                    .unwrap();
+            }
+            After::AdministratorChange => {
+                let authenticator = &portal.fixture.authenticator;
+                authenticator
+                    .change_password(portal.account, NEW_PASSWORD)
+                    .await
+                    .unwrap();
+            }
+            After::AdministratorLink => {
+                let create = CreatePasswordLink {
+                    jid: JID.to_owned(),
+                    days: None,
+                };
+                let page = portal.fixture.call(&local(), create).await.unwrap().page;
+                portal.reset(&token_after("/invite/", &page)).await.unwrap();
+                portal.next_mail().expect("the reset notice");
+            }
+            After::Promotion => {
+                let administrators = portal.fixture.storage.administrators();
+                administrators
+                    .grant(portal.account, storage::Role::Owner, "test")
+                    .await
+                    .unwrap();
+                assert!(portal.submit(THIEF, "secret").await.is_err());
+            }
+        }
+        assert!(portal.reset(&link).await.is_err(), "{event:?}");
+        assert!(portal.users.pending_reset_address(&pending).await.is_err(), "{event:?}");
+        assert_eq!(portal.forget_password().await, None, "{event:?}");
+    }
+}
+
+#[tokio::test]
+async fn suspended_address_can_be_reactivated_and_still_gets_notices() {
+    let mut portal = Portal::start().await;
+    let authenticator = portal.fixture.authenticator.clone();
+    portal.enrol(HOME).await;
+    authenticator
+        .change_password(portal.account, NEW_PASSWORD)
+        .await
+        .unwrap();
+    portal.submit(HOME, NEW_PASSWORD).await.unwrap();
+    assert!(portal.forget_password().await.unwrap().1.contains("/invite/"));
+
+    authenticator.change_password(portal.account, "stolen").await.unwrap();
+    let token = portal.request(THIEF, "stolen").await;
+    portal.confirm(&token, "stolen").await.unwrap();
+    assert_eq!(portal.next_mail().unwrap().0, HOME);
+}
+
+#[tokio::test]
+async fn locked_account_gets_no_reset_link() {
+    let mut portal = Portal::start().await;
+    let token = portal.request(HOME, "secret").await;
+    portal.confirm(&token, "secret").await.unwrap();
+    portal
+        .fixture
+        .call(&local(), crate::lock_of(JID, &crate::FOR_GOOD))
+        .await
+        .unwrap();
+    assert_eq!(portal.forget_password().await, None);
+}
+
+#[tokio::test]
+async fn confirmation_mails_are_rate_limited() {
+    let mut portal = Portal::start().await;
+    for number in 0..5 {
+        portal.request(&format!("a{number}@home.example"), "secret").await;
+    }
+    assert!(matches!(
+        portal.submit(HOME, "secret").await,
+        Err(OpsError::TooManyTries)
+    ));
+    assert_eq!(portal.next_mail(), None);
 }

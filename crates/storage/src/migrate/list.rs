@@ -73,6 +73,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(24, "clock checks", "0024_clock_checks.sql", needs HEARTH_0_1_0),
     migration!(25, "change journal", "0025_change_journal.sql", needs HEARTH_0_1_0),
     migration!(26, "grant parents", "0026_grant_parents.sql", needs HEARTH_0_1_0),
+    migration!(27, "recovery", "0027_recovery.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

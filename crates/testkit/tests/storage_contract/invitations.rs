@@ -2,7 +2,7 @@
 
 use storage::{
     AccountId, Creation, Credentials, GroupConfig, InvitationAdded, InvitationPurpose, Invitations, NewAccount,
-    NewInvitation, Role, RoleChange,
+    NewInvitation, RecoveryChange, RecoveryOutcome, Role, RoleChange,
 };
 
 use crate::Fixture;
@@ -18,6 +18,7 @@ on_every_database!(
     a_link_for_a_new_password_ends_when_the_password_changes,
     a_link_for_a_new_password_is_used_once_and_for_its_account,
     a_link_for_a_new_password_ends_when_its_account_gets_a_role,
+    recovery_links_need_a_confirmed_and_active_address,
 );
 
 const HOUR: i64 = 3600 * SECOND;
@@ -269,4 +270,63 @@ async fn a_link_for_a_new_password_ends_when_its_account_gets_a_role(g: Fixture)
     let granted = g.storage.administrators().grant(juliet, Role::Owner, "the test").await;
     assert_eq!(granted.unwrap(), RoleChange::Done);
     check_first_link_has_ended(&g).await;
+}
+
+async fn recovery_links_need_a_confirmed_and_active_address(g: Fixture) {
+    const ADDRESS: &str = "juliet@home.example";
+    let juliet = g.account("juliet").await;
+    let accounts = g.storage.accounts();
+    let version = accounts.get(juliet).await.unwrap().unwrap().credentials_version;
+    let confirm = RecoveryChange::Confirm(&[9; 32]);
+    for (expiry, is_valid) in [(START - HOUR, false), (START + HOUR, true)] {
+        let request = RecoveryChange::Request {
+            address: ADDRESS,
+            token_hash: &[9; 32],
+            expires_at: storage::time(expiry),
+        };
+        accounts
+            .change_recovery_address(juliet, version, &request)
+            .await
+            .unwrap();
+        assert_eq!(
+            accounts.recovery_confirmation(&[9; 32]).await.unwrap().is_some(),
+            is_valid
+        );
+        let outcome = accounts
+            .change_recovery_address(juliet, version, &confirm)
+            .await
+            .unwrap();
+        assert_eq!(outcome != RecoveryOutcome::Outdated, is_valid);
+    }
+
+    let link = NewInvitation {
+        purpose: InvitationPurpose::Password,
+        account: Some(juliet),
+        ..new(&g, 1)
+    };
+    let id = add(&g, &link).await;
+    assert!(
+        !accounts
+            .bind_recovery_link(juliet, "old@home.example", id)
+            .await
+            .unwrap()
+    );
+    assert!(accounts.bind_recovery_link(juliet, ADDRESS, id).await.unwrap());
+
+    accounts
+        .change_credentials(juliet, &Credentials::default())
+        .await
+        .unwrap();
+    let resume = RecoveryChange::Resume(ADDRESS);
+    let with_old_password = accounts
+        .change_recovery_address(juliet, version, &resume)
+        .await
+        .unwrap();
+    assert_eq!(with_old_password, RecoveryOutcome::Outdated);
+    let id = add(&g, &link).await;
+    assert!(!accounts.bind_recovery_link(juliet, ADDRESS, id).await.unwrap());
+    assert!(accounts.recovery_address(juliet).await.unwrap().unwrap().is_suspended);
+
+    accounts.delete(juliet).await.unwrap();
+    assert_eq!(accounts.recovery_address(juliet).await.unwrap(), None);
 }

@@ -1,0 +1,266 @@
+//! The recovery address: a private email address that receives password reset links.
+//!
+//! 1. The user submits an address and their password. The address receives a confirmation link.
+//! 2. The user opens the link and enters the password again, so that the owner of a mistyped address cannot confirm it.
+//! 3. The previous address is notified.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use limits::{Bound, Limit, Rate, Unit};
+use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
+
+use super::{SelfService, User};
+use crate::{
+    accounts::Password,
+    logins::Token,
+    lookup::{FoundAccount, account_address, find_account},
+    operation::prelude::*,
+};
+
+/// Path of the confirmation page. The token is in the query parameter `token`.
+pub const CONFIRMATION_PATH: &str = "/account/mail/confirm";
+
+const CONFIRMATION_LASTS: Duration = Duration::from_hours(24);
+
+const PERSON_RATE: Rate = Rate::per(1, 1200, 5);
+const NETWORK_RATE: Rate = Rate::per(1, 30, 100);
+const SERVER_RATE: Rate = Rate::per(1, 10, 300);
+
+pub(crate) const CONFIRMATION_MAILS: Limit = Limit {
+    name: "recovery_confirmation_mails",
+    subject: "Emails that confirm a recovery address",
+    unit: Unit::Count,
+    bounds: &[
+        ("account, at each server", Bound::Rate(PERSON_RATE)),
+        ("recipient, at each server", Bound::Rate(PERSON_RATE)),
+        ("IP address, at each server", Bound::Rate(NETWORK_RATE)),
+        ("server", Bound::Rate(SERVER_RATE)),
+    ],
+    excess: "The page says to try again later.",
+};
+
+/// A bucket of [`CONFIRMATION_MAILS`].
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum MailBudget {
+    Account(AccountId),
+    Recipient(String),
+    Network(IpAddr),
+    Server,
+}
+
+/// Result of submitting a recovery address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressUpdate {
+    /// The address is new, and was sent a confirmation link.
+    ConfirmationSent,
+    /// The address was confirmed earlier, and is active.
+    Active,
+    /// The account no longer has a recovery address.
+    Removed,
+}
+
+impl SelfService {
+    /// Starts the confirmation of a new recovery address, or reactivates the current one. An empty address removes it.
+    ///
+    /// # Errors
+    /// If the password is wrong, the address is invalid, the account cannot use recovery, the rate limit is exceeded, or
+    /// the email cannot be sent.
+    #[crate::boxed]
+    pub async fn set_reset_address(
+        &self,
+        user: &User,
+        password: &Password,
+        address: &str,
+        from: IpAddr,
+    ) -> Result<AddressUpdate, OpsError> {
+        let found = user.found();
+        let (_, version) = *self.confirm(&found, password, from).await?;
+        if address.is_empty() {
+            self.change_address(&found, version, RecoveryChange::Remove).await?;
+            return Ok(AddressUpdate::Removed);
+        }
+
+        if address.len() > RecoveryAddress::MAX_BYTES || !mail::is_mail_address(address) {
+            return Err(OpsError::Field(text!("this is not an email address")));
+        }
+        self.require_recovery(&found).await?;
+        let current = self
+            .services
+            .storage
+            .accounts()
+            .recovery_address(found.account.id)
+            .await?;
+        if current.is_some_and(|current| current.address == address) {
+            self.change_address(&found, version, RecoveryChange::Resume(address))
+                .await?;
+            return Ok(AddressUpdate::Active);
+        }
+
+        self.charge_confirmation(found.account.id, address, from)?;
+        self.send_confirmation(&found, version, address).await?;
+        Ok(AddressUpdate::ConfirmationSent)
+    }
+
+    /// Looks up a confirmation link without consuming it, because mail scanners open links.
+    ///
+    /// # Errors
+    /// If the link is unknown, used or expired.
+    #[crate::boxed]
+    pub async fn pending_reset_address(&self, token: &str) -> Result<RecoveryConfirmation, OpsError> {
+        let hash = confirmation_hash(token)?;
+        let pending = self.services.storage.accounts().recovery_confirmation(&hash).await?;
+        pending.ok_or_else(invalid_link)
+    }
+
+    /// Consumes a confirmation link, which makes its address the account's recovery address.
+    ///
+    /// # Errors
+    /// If the link is unknown, used or expired, the password is wrong, or the account cannot use recovery.
+    #[crate::boxed]
+    pub async fn confirm_reset_address(&self, token: &str, password: &Password, from: IpAddr) -> Result<(), OpsError> {
+        let pending = self.pending_reset_address(token).await?;
+        let (jid, _) = account_address(&pending.jid)?;
+        let account = find_account(&self.services.storage, &jid)
+            .await?
+            .ok_or_else(invalid_link)?;
+        let found = FoundAccount { jid, account };
+
+        let (_, version) = *self.confirm(&found, password, from).await?;
+        self.require_recovery(&found).await?;
+        let hash = confirmation_hash(token)?;
+        self.change_address(&found, version, RecoveryChange::Confirm(&hash))
+            .await?;
+        tracing::info!(account = %found.jid, address = %from, "a user confirmed a recovery address");
+        Ok(())
+    }
+
+    async fn require_recovery(&self, found: &FoundAccount) -> Result<(), OpsError> {
+        if found.can_recover(&self.services).await? {
+            return Ok(());
+        }
+        Err(OpsError::Refused(text!(
+            "this account cannot reset its password by email"
+        )))
+    }
+
+    fn charge_confirmation(&self, account: AccountId, address: &str, from: IpAddr) -> Result<(), OpsError> {
+        // Narrowest first, so that refused requests do not drain the shared budgets.
+        for (budget, rate) in [
+            (MailBudget::Account(account), PERSON_RATE),
+            (MailBudget::Recipient(address.to_lowercase()), PERSON_RATE),
+            (MailBudget::Network(transport::client_network(from)), NETWORK_RATE),
+            (MailBudget::Server, SERVER_RATE),
+        ] {
+            let allowed = self.confirmation_mails.try_spend(&budget, rate, Instant::now(), 1);
+            allowed.map_err(|_| OpsError::TooManyTries)?;
+        }
+        Ok(())
+    }
+
+    async fn send_confirmation(&self, found: &FoundAccount, version: i64, address: &str) -> Result<(), OpsError> {
+        let token = Token::new();
+        let hash = token.confirmation_hash();
+        let request = RecoveryChange::Request {
+            address,
+            token_hash: &hash,
+            expires_at: storage::later(self.services.now(), CONFIRMATION_LASTS),
+        };
+        self.change_address(found, version, request).await?;
+
+        let jid = &found.jid;
+        let origin = self.services.invitations.public_url.of(jid.domain());
+        let body = format!(
+            "Open this link to receive password reset links for the chat account {jid} at this address:\n\n\
+             {origin}{CONFIRMATION_PATH}?token={}\n\n\
+             The link works once, within 24 hours. If this is not your account, ignore this email.\n",
+            token.reveal()
+        );
+        let sent = self
+            .services
+            .mailer
+            .send(&[address.to_owned()], "Confirm your recovery address", &body)
+            .await;
+        // The cause names the mail server, so it is only logged.
+        sent.map_err(|error| {
+            tracing::warn!(account = %jid, %error, "could not send a recovery address confirmation");
+            OpsError::Refused(text!(
+                "the email could not be sent; check the address, or try again later"
+            ))
+        })
+    }
+
+    /// Commits a change, and notifies the address that it replaces. Each notice follows a rate-limited confirmation.
+    /// Notices have no budget of their own, which an attacker could exhaust to suppress them.
+    async fn change_address(
+        &self,
+        found: &FoundAccount,
+        version: i64,
+        change: RecoveryChange<'_>,
+    ) -> Result<(), OpsError> {
+        let accounts = self.services.storage.accounts();
+        let replaced = match accounts
+            .change_recovery_address(found.account.id, version, &change)
+            .await?
+        {
+            RecoveryOutcome::Done {
+                replaced: Some(address),
+            } => address,
+            RecoveryOutcome::Done { replaced: None } => return Ok(()),
+            RecoveryOutcome::Outdated => {
+                return Err(OpsError::Refused(text!("your account has just changed; try again")));
+            }
+        };
+
+        let jid = &found.jid;
+        let body = format!(
+            "This is no longer the recovery address for your chat account {jid}.\n\n\
+             If you did not make this change, someone else knows your password. Change it now, or contact your \
+             administrator.\n"
+        );
+        let sent = self
+            .services
+            .mailer
+            .send(&[replaced], "Your recovery address was changed", &body)
+            .await;
+        if let Err(error) = sent {
+            tracing::warn!(account = %jid, %error, "could not notify the previous recovery address");
+        }
+        Ok(())
+    }
+}
+
+impl FoundAccount {
+    /// The only address to which a password reset link may be mailed.
+    pub(crate) async fn active_recovery_address(&self, services: &Services) -> Result<Option<String>, OpsError> {
+        if !self.can_recover(services).await? {
+            return Ok(None);
+        }
+        let stored = services.storage.accounts().recovery_address(self.account.id).await?;
+        Ok(stored
+            .filter(|stored| !stored.is_suspended)
+            .map(|stored| stored.address))
+    }
+
+    /// Whether the password can be reset by email. Never for administrators: access to a mailbox must not yield a role.
+    pub(super) async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
+        let Self { jid, account } = self;
+        let has_mail_server = !services.mailer.settings().server.is_empty();
+        let has_own_password =
+            account.has_keys && services.authenticator.source_of(jid.domain(), &account.link).is_none();
+        if !has_mail_server || !has_own_password || account.is_locked(services.now()) {
+            return Ok(false);
+        }
+        Ok(services.storage.administrators().role(account.id).await?.is_none())
+    }
+}
+
+fn confirmation_hash(token: &str) -> Result<[u8; 32], OpsError> {
+    Ok(Token::read(token).ok_or_else(invalid_link)?.confirmation_hash())
+}
+
+fn invalid_link() -> OpsError {
+    OpsError::Refused(text!("this link has expired or was already used"))
+}
