@@ -103,6 +103,11 @@ impl Properties {
             .filter(|value| !value.is_empty())
     }
 
+    /// Whether a property or list has a value, even one that cannot be decrypted.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        !self.list(name).is_empty() || self.undecryptable.contains(name)
+    }
+
     pub(crate) fn is_true(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }

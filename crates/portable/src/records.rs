@@ -218,8 +218,13 @@ pub enum Part {
         name: String,
         settings: Vec<(String, String)>,
     },
-    /// The account is an owner of the server.
-    Administrator { localpart: String },
+    /// The account is an owner of the server. `password` repeats its [`Part::Password`], if it has one.
+    Administrator {
+        localpart: String,
+        password: Option<Box<Part>>,
+    },
+    /// The access restriction `origin` cannot be converted. The import stops until the operator sets the property `name`.
+    Unconvertible { name: String, origin: String },
 }
 
 /// An archived message.
@@ -328,7 +333,9 @@ impl Part {
             Self::Affiliation { jid, .. } => (Category::Affiliations, jid.clone()),
             Self::RoomGroup { group, .. } => (Category::RoomGroups, group.clone()),
             Self::RoomService { subdomain, .. } => (Category::RoomServices, subdomain.clone()),
-            Self::Property { name, entry: None, .. } => (Category::Properties, name.clone()),
+            Self::Property { name, entry: None, .. } | Self::Unconvertible { name, .. } => {
+                (Category::Properties, name.clone())
+            }
             Self::Property {
                 name,
                 entry: Some(entry),
@@ -336,7 +343,7 @@ impl Part {
             } => (Category::Properties, format!("{name} {entry}")),
             Self::Archives { .. } => (Category::Properties, "archives".to_owned()),
             Self::Source { name, .. } => (Category::Sources, name.clone()),
-            Self::Administrator { localpart } => (Category::Administrators, localpart.clone()),
+            Self::Administrator { localpart, .. } => (Category::Administrators, localpart.clone()),
         }
     }
 }

@@ -168,6 +168,9 @@ impl Accounts {
         if !is_recovery {
             tx.suspend_recovery_address(account).await?;
         }
+        if condition.is_none() {
+            tx.execute(UNMARK_WEAK, args![account]).await?;
+        }
         put_credentials(&mut tx, account, to).await?;
         tx.execute(READMIT, args![account]).await?;
         tx.revoke_within(Holders::Account(account), RevocationEvent::PasswordChanged, extent)
@@ -211,6 +214,25 @@ impl Accounts {
         Ok(true)
     }
 
+    /// Marks a password as too weak for an administrator. Only [`change_credentials`](Self::change_credentials) clears the
+    /// mark: whoever guessed the password could change it in the other ways.
+    #[crate::boxed]
+    pub async fn mark_weak_password(&self, account: AccountId) -> Result<(), StorageError> {
+        let mut tx = self.db.begin().await?;
+        tx.lock_account(account).await?;
+        tx.execute(UNMARK_WEAK, args![account]).await?;
+        tx.execute("INSERT INTO weak_passwords (account_id) VALUES (?)", args![account])
+            .await?;
+        tx.commit().await
+    }
+
+    /// Whether the account has the mark set by [`mark_weak_password`](Self::mark_weak_password).
+    #[crate::boxed]
+    pub async fn has_weak_password(&self, account: AccountId) -> Result<bool, StorageError> {
+        const FIND: &str = "SELECT account_id FROM weak_passwords WHERE account_id = ?";
+        Ok(self.db.row(FIND, args![account]).await?.is_some())
+    }
+
     /// The credentials of an account.
     #[crate::boxed]
     pub async fn credentials(&self, account: AccountId) -> Result<Option<Credentials>, StorageError> {
@@ -228,6 +250,8 @@ impl Transaction {
         row.map(|row| row.int(0)).transpose()
     }
 }
+
+const UNMARK_WEAK: &str = "DELETE FROM weak_passwords WHERE account_id = ?";
 
 const CREDENTIALS_OF: &str = "SELECT sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
      sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key FROM accounts WHERE id = ?";

@@ -337,7 +337,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     enter(&mut john, "team@conference.office.example/j", "").await;
 
     let changed = dump
-        .replace("boss\tx\t", "boss\ty\t")
+        .replace("boss\tcorner-office\t", "boss\ttop-floor-suite\t")
         .replace("\nbob\t\\N\ta4b9", "\nbobby\t\\N\ta4b9")
         .replace("fired\tlockout", "fired\tnothing")
         .replace("\nIT\t\\N\n", "\n")
@@ -353,7 +353,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
         &["so the account is locked here"],
     );
     for (name, password, can) in [
-        ("boss", "y", true),
+        ("boss", "top-floor-suite", true),
         ("fired", "x", true),
         ("bobby", "pä😀", true),
         ("bob", "pä😀", false),
@@ -377,9 +377,9 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     assert_eq!(seen.matches("<body>first").count(), 1, "{seen}");
 
     // A damaged row does not count as deleted, and what Openfire has again comes back.
-    fs::write(&path, dump.replace("boss\tx\t", "boss\t")).unwrap();
+    fs::write(&path, dump.replace("boss\tcorner-office\t", "boss\t")).unwrap();
     assert_eq!(sum(&import(server.home(), &path, host, &[]).unwrap(), "removed"), 0);
-    for (name, password) in [("boss", "y"), ("bob", "pä😀")] {
+    for (name, password) in [("boss", "top-floor-suite"), ("bob", "pä😀")] {
         assert!(log_in(&server, name, host, password).await.is_some(), "{name}");
     }
     fs::write(&path, dump).unwrap();

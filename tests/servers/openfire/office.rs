@@ -61,7 +61,7 @@ pub(super) fn passwords(schema: u32) -> Vec<(&'static str, &'static str)> {
         ("alice", "password"),
         ("bob", "pä😀"),
         ("john\\20doe", "o'n\\e"),
-        ("boss", "x"),
+        ("boss", "corner-office"),
     ];
     all.extend((schema >= 22).then_some(("keys", "pass\u{a0}word ½")));
     all.extend((schema >= 38).then_some(("later", "later-pass")));
@@ -90,7 +90,7 @@ fn accounts(schema: u32) -> Vec<Table> {
              | $T000 | 1 | 2q5Haus5PeiKO6T0U7BWPW6p+6B2xNPv | bwwYjdvCySlDbPP8ThRhIRPNIsg= | kghyw1bnKARQIQFnq1ro4EeC24s= | 4096",
             "bob | ~ | a4b916edf0c7c48ea1a0af48c3975ea40f7a0eaad9e6a93d | ~ | ~ | 0               | 1 | ~ | ~ | ~ | ~",
             "john\\20doe | o'n\\e | ~ | ~ | ~ | 1 | 1 | ~ | ~ | ~ | ~",
-            "boss | x | ~ | The Boss | ~ | 1 | 1 | ~ | ~ | ~ | ~",
+            "boss | corner-office | ~ | The Boss | ~ | 1 | 1 | ~ | ~ | ~ | ~",
             "fired | x | ~ | ~ | ~ | 1 | 1 | ~ | ~ | ~ | ~",
             "keys | ~ | ~ | ~ | ~ | 1 | 1 | kreJOdAvu/Op+B1puDS7L+/mIp7QWHEX | qqPI16kRvjZQqPcOjhHBc3sVdz4= | dQhe7k/066XUOhqDAUjnmSqC1OY= | 4096",
             &format!("later | ~ | {later} | ~ | ~ | 1 | 1 | ~ | ~ | ~ | ~"),

@@ -53,7 +53,7 @@ async fn people_in_ldap_log_in_there_and_find_their_contacts_and_shared_groups()
     while !get(&mut dana, None, &roster).await.contains("ben@corp.example") {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    assert!(log_in(&server, "boss", "corp.example", "x").await.is_none());
+    assert!(log_in(&server, "boss", "corp.example", "corner-office").await.is_none());
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn accounts_of_a_jdbc_provider_log_in_at_their_database_and_find_their_con
         &["alice@shop.example"],
     );
     assert!(log_in(&server, "boss", "shop.example", "own").await.is_some());
-    assert!(log_in(&server, "boss", "shop.example", "x").await.is_none());
+    assert!(log_in(&server, "boss", "shop.example", "corner-office").await.is_none());
     assert_has(
         &server.home().hearth(&["admin", "list"], "").unwrap(),
         &["boss@shop.example"],

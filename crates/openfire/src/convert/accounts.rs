@@ -1,5 +1,7 @@
 //! Accounts: passwords, locks, profiles, private data and offline messages.
 
+use std::collections::HashMap;
+
 use portable::records::{Category, Part, Record, RecordKind};
 use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
 use text::{StaticText, Text, text};
@@ -38,6 +40,8 @@ pub(super) struct Needs {
     pub(super) has_only_keys: bool,
     /// Number of contacts in the largest roster.
     pub(super) contacts: usize,
+    /// Each administrator's [`Part::Password`], by localpart.
+    pub(super) administrator_passwords: HashMap<String, Part>,
 }
 
 struct AccountTables<'a> {
@@ -74,6 +78,8 @@ impl Converter<'_> {
             bookmarks: self.server_bookmarks()?,
             passwords: Passwords::new(data),
         };
+        let named = self.named_administrators().into_iter();
+        let administrators: Vec<_> = named.filter_map(|name| data.addresses.user_or_name(name)).collect();
         for name in self.users.clone() {
             let record = self.account(&name, &mut tables, sources)?;
             let contacts = record.parts.iter().filter(|part| matches!(part, Part::Contact { .. }));
@@ -82,6 +88,11 @@ impl Converter<'_> {
                 .parts
                 .iter()
                 .any(|part| matches!(part, Part::Password { password: None, .. }));
+            if administrators.contains(&name)
+                && let Some(password) = record.parts.iter().find(|part| matches!(part, Part::Password { .. }))
+            {
+                needs.administrator_passwords.insert(name, password.clone());
+            }
             self.add(record)?;
             data.progress.advance(1);
         }

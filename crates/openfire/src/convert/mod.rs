@@ -5,6 +5,7 @@ mod bookmarks;
 mod contacts;
 mod groups;
 mod messages;
+mod networks;
 mod nodes;
 mod passwords;
 mod rooms;

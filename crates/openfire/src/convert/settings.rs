@@ -10,7 +10,7 @@ use super::{
     accounts::{NAME_BYTES_MAX, Needs},
     entry,
     messages::{Survey, is_compliance},
-    property,
+    networks, property,
     sources::Sources,
     value_in,
 };
@@ -21,7 +21,7 @@ enum Conversion {
     Same,
     /// Milliseconds become seconds.
     Seconds,
-    /// IP addresses, which may end in `.*`.
+    /// An IP allowlist or blocklist.
     Networks,
     /// Values of Openfire, each with the one here.
     Choice(&'static [(&'static str, &'static str)]),
@@ -83,6 +83,10 @@ const NOT_NAMED: &str = "admin. adminConsole.access.allow-w adminConsole.filterS
     conversation. database. hybrid jdbc ldap. locale passwordKey provider. rss. sasl.scram- setup update. user.scram \
     user.usePlain xmpp.auth.anonymous xmpp.component.defaultSecret xmpp.domain xmpp.fqdn xmpp.muc.masterkey \
     xmpp.server.permission";
+/// Hearth has only an allowlist for the console.
+const CONSOLE_BLOCKLIST: &str = "adminConsole.access.ip-blocklist";
+/// Hearth has no separate allowlist for anonymous logins.
+const ANONYMOUS_ALLOWLIST: &str = "xmpp.client.login.allowedAnonym";
 /// The limit of a roster here, unless it is changed.
 const CONTACTS_DEFAULT: usize = 2000;
 
@@ -128,7 +132,7 @@ impl Converter<'_> {
         if !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
             self.remark(text!(
-                "These properties get values from Openfire, for all hosts: {names}."
+                "Unless listed as left out, these properties get values from Openfire, for all hosts: {names}."
             ));
         }
         self.add(Record::new(RecordKind::Settings, "settings", parts))?;
@@ -163,7 +167,10 @@ impl Converter<'_> {
                 .user_or_name(name)
                 .filter(|user| self.users.contains(user))
             {
-                Some(localpart) => parts.push(Part::Administrator { localpart }),
+                Some(localpart) => parts.push(Part::Administrator {
+                    password: needs.administrator_passwords.get(&localpart).cloned().map(Box::new),
+                    localpart,
+                }),
                 None => self.lose(
                     Category::Administrators,
                     text!("this is not an account on this host"),
@@ -184,6 +191,14 @@ impl Converter<'_> {
     fn properties(&mut self) -> Vec<Part> {
         let (properties, mut parts) = (&self.data.properties, Vec::new());
         for (old, new, conversion) in COUNTERPARTS {
+            if *new == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
+                parts.push(unconvertible(CONSOLE_BLOCKLIST, new));
+                continue;
+            }
+            if matches!(conversion, Networks) && properties.undecryptable.contains(*old) {
+                parts.push(unconvertible(old, new));
+                continue;
+            }
             let values = properties.list(old);
             let Some(value) = properties.get(old).or(values.first().copied()) else {
                 continue;
@@ -195,6 +210,7 @@ impl Converter<'_> {
             };
             match conversion.apply(&value) {
                 Some(value) => parts.push(property(new, value)),
+                None if matches!(conversion, Networks) => parts.push(unconvertible(old, new)),
                 None => self.lose(
                     Category::Properties,
                     text!("its value has no counterpart"),
@@ -209,11 +225,15 @@ impl Converter<'_> {
             let is_basic = properties.get("plugin.restapi.httpAuth").is_none();
             parts.extend(is_basic.then(|| property("openfire_api.authentication", "basic")));
         }
-        parts.extend(
-            properties
-                .is_true("xmpp.auth.anonymous")
-                .then(|| entry("sasl.anonymous_hosts", host)),
-        );
+        if properties.is_true("xmpp.auth.anonymous") {
+            if properties.is_set(ANONYMOUS_ALLOWLIST) {
+                let why =
+                    text!("anonymous logins cannot be limited to certain networks, so the import does not enable them");
+                self.lose(Category::Properties, why, "xmpp.auth.anonymous".to_owned());
+            } else {
+                parts.push(entry("sasl.anonymous_hosts", host));
+            }
+        }
         let is_read = |name: &str| {
             // The entries of a list have numbers after its name.
             let list = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
@@ -321,7 +341,7 @@ impl Converter<'_> {
 
 impl<'a> Converter<'a> {
     /// Addresses or names of the administrators.
-    fn named_administrators(&self) -> Vec<&'a str> {
+    pub(super) fn named_administrators(&self) -> Vec<&'a str> {
         let properties = &self.data.properties;
         if !properties.providers("admin").iter().all(|it| it.starts_with("Default")) {
             return Vec::new();
@@ -339,11 +359,10 @@ fn not_taken_over() -> Text {
     text!("the property is not imported: see the table of properties in the manual")
 }
 
-/// Converts `192.168.*.*` to `192.168.0.0/16`. Anything else stays.
-fn network(address: &str) -> String {
-    match address.matches('*').count() {
-        0 => address.to_owned(),
-        any => format!("{}/{}", address.replace('*', "0"), 32_usize.saturating_sub(8 * any)),
+fn unconvertible(origin: &str, name: &str) -> Part {
+    Part::Unconvertible {
+        name: name.to_owned(),
+        origin: origin.to_owned(),
     }
 }
 
@@ -352,13 +371,7 @@ impl Conversion {
         match self {
             Same => Some(value.to_owned()),
             Seconds => value.parse::<u64>().ok().map(|millis| (millis / 1000).to_string()),
-            Networks => Some(
-                value
-                    .split(',')
-                    .map(|it| network(it.trim()))
-                    .collect::<Vec<_>>()
-                    .join(","),
-            ),
+            Networks => networks::convert(value),
             Choice(choices) => choices
                 .iter()
                 .find(|(there, _)| *there == value)

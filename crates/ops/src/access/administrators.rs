@@ -156,6 +156,9 @@ impl Operation for GrantRole {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let role = self.role.with(self.host.as_deref())?;
         let (account, stored) = (account_id(&cx.storage, &self.jid).await?, stored_role(cx, &role).await?);
+        if cx.storage.accounts().has_weak_password(account).await? {
+            return Err(weak_password());
+        }
         outcome(
             cx.storage
                 .administrators()
@@ -166,6 +169,14 @@ impl Operation for GrantRole {
         tracing::info!(actor = %cx.actor, account = self.jid, %role, "a role was granted");
         Ok(())
     }
+}
+
+/// The refusal to grant a role to an account that was imported with a weak password.
+pub(crate) fn weak_password() -> OpsError {
+    OpsError::Refused(text!(
+        "the imported password is too weak for an administrator: replace it with hearth account password, \
+         then run hearth admin grant"
+    ))
 }
 
 impl Command for GrantRole {

@@ -185,6 +185,7 @@ impl Writer<'_> {
         self.outcome
             .owners
             .push((RecordKind::Account, account.localpart.clone(), id.get()));
+        self.reject_weak_password(account, change).await?;
         if self.is_rehearsal || change.is_empty() {
             return Ok(());
         }

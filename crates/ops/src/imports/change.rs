@@ -103,6 +103,18 @@ impl<'a> Change<'a> {
         self.left_out.insert(part.key());
     }
 
+    /// Whether the record has this part, and it has not been left out.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.after.contains_key(key) && !self.left_out.contains(key)
+    }
+
+    /// Removes a part from those still to be stored. Returns whether it was one of them.
+    pub(super) fn take(&mut self, part: &Part) -> bool {
+        let count = self.parts.len();
+        self.parts.retain(|other| !std::ptr::eq(*other, part));
+        self.parts.len() < count
+    }
+
     /// Notes something to know about a part.
     pub(super) fn remark(&mut self, key: &Key, why: Text) {
         self.add_note(key, false, why);
@@ -194,6 +206,10 @@ fn digest(part: &Part) -> u64 {
         // They may have secrets, which must be as hard to guess from their digests as passwords are from their keys.
         Part::Property { .. } | Part::Source { .. } => {
             Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
+        }
+        // Excludes the password, and matches the digests of 0.1.0: a changed digest would restore a revoked role.
+        Part::Administrator { localpart, .. } => {
+            Sha256::digest(serde_json::json!({"Administrator": {"localpart": localpart}}).to_string())
         }
         _ => Sha256::digest(json()),
     };

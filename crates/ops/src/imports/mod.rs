@@ -8,9 +8,11 @@
 //! | the operation; archived messages | here |
 //! | the differences of a record, and what has become of them | `change` |
 //! | the kinds of records | `accounts`, `nodes`, `groups`, `rooms`, `settings` |
+//! | who becomes an owner | `administrators` |
 //! | an import that the console has started | `running` |
 
 mod accounts;
+mod administrators;
 mod change;
 mod groups;
 mod nodes;
@@ -175,7 +177,10 @@ impl<'a> Writer<'a> {
         for change in &mut changes {
             let stored = match change.record.kind {
                 RecordKind::Account | RecordKind::Day => Ok(()),
-                RecordKind::Settings => Box::pin(self.store_settings(change)).await,
+                RecordKind::Settings => {
+                    Box::pin(self.store_restrictions(change)).await?;
+                    Box::pin(self.store_settings(change)).await
+                }
                 RecordKind::Group => self.store_group(change).await,
                 RecordKind::Sharing => self.store_sharing(change).await,
                 RecordKind::Room => self.store_room(change).await,

@@ -6,7 +6,7 @@ use storage::OwnArchiveLimits;
 
 use super::{Writer, change::Change};
 use crate::{
-    access::{GrantRole, RevokeRole, RoleName},
+    access::RevokeRole,
     compliance::EnableCompliance,
     operation::prelude::*,
     properties::{PropertySource, SetProperty},
@@ -14,12 +14,52 @@ use crate::{
     sources::{SetSource, SourceChange},
 };
 
+/// Imported properties that restrict access, and whose defaults do not.
+const RESTRICTIONS: [&str; 7] = [
+    "c2s.allowed",
+    "connections.blocked",
+    "console.allowed",
+    "openfire_api.allowed",
+    "registration.password_change",
+    "s2s.allowed",
+    "s2s.enabled",
+];
+
 impl Writer<'_> {
+    /// Stores the access restrictions, before anything that they protect.
+    ///
+    /// # Errors
+    /// If one cannot be stored and its property still has the permissive default. This stops the import.
+    pub(super) async fn store_restrictions(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+        for part in change.parts.clone() {
+            let name = match part {
+                Part::Unconvertible { name, .. } => name.as_str(),
+                Part::Property { name, .. } if RESTRICTIONS.contains(&name.as_str()) => name.as_str(),
+                _ => continue,
+            };
+            let is_default = self.cx.properties.get(name).await?.source == PropertySource::Default;
+            let stored = Box::pin(self.store_setting(part, change.knows(part))).await;
+            if let Err(error) = &stored
+                && is_default
+                && !error.is_unavailable()
+            {
+                return Err(OpsError::Refused(text!(
+                    "an access restriction would be lost: {why}. Set the property {name} yourself, then import again",
+                    why = error.text()
+                )));
+            }
+            change.take(part);
+            change.check(part, stored)?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
         for part in change.parts.clone() {
             let stored = Box::pin(self.store_setting(part, change.knows(part))).await;
             change.check(part, stored)?;
         }
+        Box::pin(self.store_administrators(change)).await?;
         for key in std::mem::take(&mut change.removed) {
             let why = if key.0 != Category::Administrators {
                 text!("removed on the old server, but kept here")
@@ -61,6 +101,7 @@ impl Writer<'_> {
                     false => cx.call(SetSource { host, name, body }).await,
                 }
             }
+            Part::Unconvertible { origin, .. } => Err(OpsError::Refused(text!("{origin} cannot be converted"))),
             _ if self.is_rehearsal => Ok(()),
             Part::RoomService { subdomain, .. }
                 if self.room_service(&subdomain).is_ok_and(|it| it.subdomain.is_empty()) =>
@@ -86,7 +127,6 @@ impl Writer<'_> {
                 keep_days,
                 is_compliance,
             } => self.set_archives(keep_days, is_compliance, is_update).await,
-            Part::Administrator { localpart } => self.grant(&localpart).await,
             _ => Ok(()),
         }
     }
@@ -137,27 +177,6 @@ impl Writer<'_> {
             self.cx.call(enable).await?;
         }
         Ok(())
-    }
-
-    async fn grant(&self, localpart: &str) -> Result<(), OpsError> {
-        let account = self.imported_account(localpart).await?;
-        if self.cx.is_administrator(&account).await? {
-            return Ok(());
-        }
-        let has_source = match &account.link.source {
-            Some(source) => crate::sources::exists(self.cx, &self.host.domain, source).await?,
-            None => false,
-        };
-        // With an owner who cannot log in, the server would not offer its set-up any more.
-        if !account.has_keys && !has_source || account.is_locked(self.cx.now()) {
-            return Err(OpsError::Refused(text!("the account cannot log in")));
-        }
-        let grant = GrantRole {
-            jid: self.address(localpart)?.to_string(),
-            role: RoleName::Owner,
-            host: None,
-        };
-        self.cx.call(grant).await
     }
 
     async fn revoke(&self, localpart: &str) -> Result<(), OpsError> {

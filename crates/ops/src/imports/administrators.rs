@@ -1,0 +1,216 @@
+//! Imported administrators.
+//!
+//! A matching name proves nothing, so an account becomes an owner only if it has the administrator's own credential: the
+//! same password, or the same authentication backend. A weak password gets no role at all. Forcing a change at the first
+//! login would not help, because whoever guesses the password could make that change.
+
+use auth::PasswordRules;
+use portable::records::{Category, Part, Record, RecordKind};
+use protocol::sasl::{
+    saslprep,
+    scram::{DerivedKeys, Hash},
+};
+use storage::{Account, ScramKeys};
+
+use super::{
+    Writer,
+    change::{Change, record_name},
+};
+use crate::{
+    access::{GrantRole, RoleName, weak_password},
+    operation::prelude::*,
+};
+
+/// The password in Openfire's initial schema.
+const DEFAULT_PASSWORD: &str = "admin";
+const SHA_1_BYTES: usize = 20;
+
+impl Writer<'_> {
+    /// Grants roles, and names each new owner in the report. Call it after the record's backends have been stored.
+    pub(super) async fn store_administrators(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+        let record = change.record;
+        for part in &record.parts {
+            let Part::Administrator { localpart, password } = part else {
+                continue;
+            };
+            let password = password.as_deref();
+            let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
+            if let Some(account) = &account
+                && self.cx.is_administrator(account).await?
+            {
+                if self.is_weak(localpart, password).await? && self.has_password(account, password).await? {
+                    change.remark(
+                        &part.key(),
+                        text!("already an administrator, but the password is too weak: change it now"),
+                    );
+                }
+                continue;
+            }
+
+            if change.take(part) {
+                let granted = self.promote(localpart, password, account, change).await;
+                if change.check(part, granted)?.is_some() {
+                    change.remark(
+                        &part.key(),
+                        text!("the account becomes an owner, with full access to all hosts"),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves out a weak password that would replace an administrator's.
+    pub(super) async fn reject_weak_password(
+        &self,
+        account: &Account,
+        change: &mut Change<'_>,
+    ) -> Result<(), OpsError> {
+        let Some(part) = change
+            .parts
+            .iter()
+            .copied()
+            .find(|part| matches!(part, Part::Password { .. }))
+        else {
+            return Ok(());
+        };
+        if replaces_password(account, change, part)
+            && self.cx.is_administrator(account).await?
+            && self.is_weak(&account.localpart, Some(part)).await?
+        {
+            change.take(part);
+            change.leave_out(
+                part,
+                text!("the new password is too weak for an administrator, so the previous one stays valid"),
+            );
+        }
+        Ok(())
+    }
+
+    async fn promote(
+        &self,
+        localpart: &str,
+        password: Option<&Part>,
+        account: Option<Account>,
+        change: &Change<'_>,
+    ) -> Result<(), OpsError> {
+        if let Some(account) = &account {
+            self.require_same_credential(account, password, change).await?;
+        }
+        let is_weak = self.is_weak(localpart, password).await?;
+        if self.is_rehearsal {
+            return if is_weak { Err(weak_password()) } else { Ok(()) };
+        }
+
+        let imported = self.imported_account(localpart).await?;
+        if is_weak {
+            self.cx.storage.accounts().mark_weak_password(imported.id).await?;
+            return Err(weak_password());
+        }
+        // With an owner who cannot log in, the server would not offer its set-up any more.
+        if account.is_none() || imported.is_locked(self.cx.now()) {
+            return Err(cannot_log_in());
+        }
+        let grant = GrantRole {
+            jid: self.address(localpart)?.to_string(),
+            role: RoleName::Owner,
+            host: None,
+        };
+        self.cx.call(grant).await
+    }
+
+    async fn require_same_credential(
+        &self,
+        account: &Account,
+        password: Option<&Part>,
+        change: &Change<'_>,
+    ) -> Result<(), OpsError> {
+        let is_same = match &account.link.source {
+            Some(source) => change.has(&(Category::Sources, source.clone())),
+            None if !account.has_keys && password.is_none() => return Err(cannot_log_in()),
+            None if self.is_rehearsal => {
+                self.would_get_password(account, password).await? || self.has_password(account, password).await?
+            }
+            None => self.has_password(account, password).await?,
+        };
+        if is_same {
+            return Ok(());
+        }
+        Err(OpsError::Refused(text!(
+            "the account has a different password or authentication backend here: if it belongs to the same person, run \
+             hearth admin grant"
+        )))
+    }
+
+    /// Whether a real import would have replaced the account's password by this point.
+    async fn would_get_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
+        let Some(password) = password else {
+            return Ok(false);
+        };
+        let name = record_name(RecordKind::Account, &account.localpart);
+        let mut digests = self.cx.storage.hosts().imported(self.host.id, &[&name]).await?;
+        let record = Record::new(RecordKind::Account, account.localpart.as_str(), vec![password.clone()]);
+        let change = Change::of(&record, digests.remove(&name));
+        Ok(!change.parts.is_empty() && replaces_password(account, &change, password))
+    }
+
+    async fn has_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
+        let credentials = self.cx.storage.accounts().credentials(account.id).await?;
+        let Some(stored) = credentials.and_then(|credentials| credentials.sha1) else {
+            return Ok(false);
+        };
+        match password {
+            Some(Part::Password {
+                password: Some(password),
+                ..
+            }) => matches_any(stored, vec![password.clone()]).await,
+            Some(Part::Password { keys: Some(keys), .. }) => {
+                Ok(keys.read(SHA_1_BYTES).is_ok_and(|keys| keys == stored))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Applies the administrator password rules. SCRAM keys can only be tested against common passwords.
+    async fn is_weak(&self, localpart: &str, password: Option<&Part>) -> Result<bool, OpsError> {
+        match password {
+            Some(Part::Password {
+                password: Some(password),
+                ..
+            }) => Ok(self
+                .cx
+                .authenticator
+                .check_new_password(localpart, password, true)
+                .is_err()),
+            Some(Part::Password { keys: Some(keys), .. }) => {
+                let mut guesses = vec![DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
+                guesses.extend(PasswordRules::default().refused);
+                matches_any(keys.read(SHA_1_BYTES).map_err(OpsError::Record)?, guesses).await
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+/// Whether a new or changed [`Part::Password`] overwrites the account's password.
+fn replaces_password(account: &Account, change: &Change<'_>, part: &Part) -> bool {
+    change.knows(part) || change.was_deleted() || !account.has_keys
+}
+
+/// Whether these SCRAM-SHA-1 keys were derived from one of the passwords.
+async fn matches_any(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, OpsError> {
+    let search = tokio::task::spawn_blocking(move || {
+        passwords.iter().any(|password| {
+            let prepared = saslprep(password).unwrap_or(password.as_str().into());
+            let derived = DerivedKeys::from_password(Hash::Sha1, &prepared, &keys.salt, keys.iterations);
+            derived.stored_key[..] == keys.stored_key[..]
+        })
+    });
+    search
+        .await
+        .map_err(|error| OpsError::Refused(Text::untranslated(error)))
+}
+
+fn cannot_log_in() -> OpsError {
+    OpsError::Refused(text!("the account cannot log in"))
+}
