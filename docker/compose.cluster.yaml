@@ -67,9 +67,10 @@ services:
   postgres:
     image: docker.io/library/postgres:17
     environment:
-      POSTGRES_USER: hearth
       POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?write the output of openssl rand -hex 16 into .env}
-    volumes: ["postgres:/var/lib/postgresql/data"]
+    volumes:
+      - postgres:/var/lib/postgresql/data
+      - ./postgres-init.sql:/docker-entrypoint-initdb.d/hearth.sql:ro,z
     shm_size: 256m
     restart: unless-stopped
 

@@ -32,7 +32,7 @@ jobs:
     env:
       DEBEMAIL: ${{ vars.DEBEMAIL }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - name: Let root use the repository
@@ -41,9 +41,9 @@ jobs:
       - name: Check that the tag names the version
         if: github.ref_type == 'tag'
         run: test "v$(cargo pkgid -p hearth | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
       - run: cargo xtask package --yes --test
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: package-${{ matrix.runner }}
           path: target/package
@@ -56,7 +56,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           pattern: package-*
       - name: Join the checksums of both architectures

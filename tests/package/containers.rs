@@ -103,7 +103,7 @@ fn start_authority(machine: &mut Machine) -> Result<()> {
     machine.sh(&format!(
         "mkdir context; cp pebble.pem context; echo '{recipe}' > context/Containerfile
          podman build --format docker --tag {IMAGE} context
-         cp {docker:?}/{{compose.yaml,compose.cluster.yaml,haproxy.cfg}} ."
+         cp {docker:?}/{{compose.yaml,compose.cluster.yaml,haproxy.cfg,postgres-init.sql}} ."
     ))?;
     Ok(())
 }

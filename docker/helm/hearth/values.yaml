@@ -35,6 +35,14 @@ service:
   externalTrafficPolicy: Local
   annotations: {}
 
+networkPolicy:
+  # Admits anyone to the Service's ports, only Hearth's pods to the cluster port, and nothing else.
+  enabled: true
+  # NetworkPolicy peers that may scrape metrics on port 9090.
+  metricsFrom: []
+  # More ingress rules, such as for external components (5275) or a reverse proxy (7070).
+  extraIngress: []
+
 # More settings, as in `HEARTH_LOG__FORMAT: json`. They override those of the chart.
 env: {}
 # More settings from Secrets and ConfigMaps, as in a container's `envFrom`.

@@ -20,13 +20,14 @@ const COMPLETIONS: [(&str, &str, &str); 3] = [
 ];
 
 /// Files and directories of `docker/` that operators need.
-const EXAMPLES: [&str; 7] = [
+const EXAMPLES: [&str; 8] = [
     "compose.cluster.yaml",
     "compose.yaml",
     "grafana",
     "haproxy.cfg",
     "helm",
     "nginx.conf",
+    "postgres-init.sql",
     "prometheus",
 ];
 
