@@ -14,7 +14,9 @@ use protocol::{
     Child, Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::http_upload,
 };
-use router::{Policy, Router, Session, StanzaView, Trust, async_trait, content_of, replace_body, rewrite_texts};
+use router::{
+    ContentBarrier, Policy, Router, Session, StanzaView, Trust, async_trait, content_of, replace_body, rewrite_texts,
+};
 
 use crate::{
     Action, Effect, HookFile, HookQuestion, Integrations,
@@ -387,7 +389,7 @@ fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action>
 /// Whether somebody has caused a stanza on purpose. Chat states, receipts and errors without text do not count as hits of a
 /// rule, and no hook is asked about them.
 fn is_written(view: &StanzaView<'_>) -> bool {
-    !matches!(view.stanza().kind, Kind::Message(_)) || view.is_visible()
+    !matches!(view.stanza().kind, Kind::Message(_)) || view.counts_for(ContentBarrier::Policy)
 }
 
 fn is_host(router: &Router, address: &Jid) -> bool {

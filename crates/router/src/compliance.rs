@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogOwner, StoredMessage};
 
-use crate::{Account, Content, Flow, Router, StanzaView, Trust, message_store};
+use crate::{Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, message_store};
 
 /// Number of messages of rooms that are remembered.
 const RECENT_MAX: usize = 10_000;
@@ -125,7 +125,7 @@ fn is_recorded(stanza: &Stanza) -> bool {
     use PresenceType::{Subscribe, Subscribed, Unsubscribe, Unsubscribed};
     let view = StanzaView::new(stanza);
     match stanza.kind {
-        Kind::Message(_) => view.content() > Content::Receipt,
+        Kind::Message(_) => view.counts_for(ContentBarrier::Compliance),
         Kind::Presence(Subscribe | Subscribed | Unsubscribe | Unsubscribed) => view.is_visible(),
         Kind::Presence(_) | Kind::Iq(_) => false,
     }

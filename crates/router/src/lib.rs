@@ -181,7 +181,7 @@ pub use trust::{Sender, Trust};
 pub use undeliverable::{
     ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
-pub use view::{Content, StanzaView, replace_body, rewrite_texts, without_error_content};
+pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 pub use young::YoungLimits;
 
 /// Limits that this crate enforces.

@@ -7,7 +7,7 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use tokio::time::Instant;
 
-use crate::{Account, Content, Flow, Router, StanzaView, Trust, should_store, solicited::is_solicited};
+use crate::{Account, ContentBarrier, Flow, Router, StanzaView, Trust, should_store, solicited::is_solicited};
 
 /// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
@@ -153,7 +153,9 @@ impl Router {
 fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
     match view.stanza().kind {
         Kind::Message(_) if should_store(view.stanza()) => true,
-        Kind::Message(_) => view.content() >= Content::Data && !account.is_some_and(|it| is_solicited(it, view)),
+        Kind::Message(_) => {
+            view.counts_for(ContentBarrier::StrangerRate) && !account.is_some_and(|it| is_solicited(it, view))
+        }
         Kind::Presence(kind) => kind == PresenceType::Subscribe || view.is_visible(),
         Kind::Iq(_) => false,
     }

@@ -18,7 +18,7 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 
 use crate::{
-    Account, Content, Context, Flow, Router, Service, StanzaView, Trust, peers::frame, solicited::is_solicited,
+    Account, ContentBarrier, Context, Flow, Router, Service, StanzaView, Trust, peers::frame, solicited::is_solicited,
 };
 pub use counts::{SenderCounts, SenderKind, Suspicion};
 use table::Table;
@@ -82,7 +82,8 @@ impl Router {
     /// Counts a stanza whose sender is a stranger to its recipient.
     pub(crate) fn count_for_stranger(&self, from: &Jid, stanza: &Stanza) {
         let Some(to) = &stanza.to else { return };
-        let is_message = matches!(stanza.kind, Kind::Message(_)) && StanzaView::new(stanza).content() >= Content::Data;
+        let is_message =
+            matches!(stanza.kind, Kind::Message(_)) && StanzaView::new(stanza).counts_for(ContentBarrier::StrangerRate);
         self.count(from, |counts| match stanza.kind {
             Kind::Presence(PresenceType::Subscribe) => counts.add_request(to),
             _ if is_message => counts.add_message(to),

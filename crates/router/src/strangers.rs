@@ -9,8 +9,8 @@ use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, Presen
 use storage::StrangerPolicy;
 
 use crate::{
-    Account, Content, Flow, Router, Trust, delay::add_delay, should_store, solicited::is_solicited, trust::inviters,
-    without_error_content,
+    Account, Content, ContentBarrier, Flow, Router, Trust, delay::add_delay, should_store, solicited::is_solicited,
+    trust::inviters, without_error_content,
 };
 
 /// Treatment of a message that is not delivered.
@@ -96,14 +96,17 @@ impl Router {
                 false => Verdict::StripError,
             };
         }
-        match view.content() {
-            // A chat state is not worth an error.
-            Content::Empty => Verdict::Drop,
-            Content::Metadata if view.is_notification() && flow.initiator().is_none() => Verdict::Deliver,
-            Content::Metadata | Content::Data | Content::Visible if view.is_notification() => Verdict::Drop,
-            Content::Receipt | Content::Metadata | Content::Data | Content::Visible => {
-                Verdict::Withhold(treatment, author.clone())
-            }
+        // A chat state is not worth an error.
+        if !view.counts_for(ContentBarrier::StrangerPolicy) {
+            return Verdict::Drop;
+        }
+        if !view.is_notification() {
+            return Verdict::Withhold(treatment, author.clone());
+        }
+        // OMEMO in a group needs the device lists of members who are not contacts.
+        match view.content() == Content::Metadata && flow.initiator().is_none() {
+            true => Verdict::Deliver,
+            false => Verdict::Drop,
         }
     }
 

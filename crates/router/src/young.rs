@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::{StorageError, YoungUse};
 
-use crate::{Account, Content, Context, Router, Session, StanzaView, database_timeout::within_timeout, should_store};
+use crate::{
+    Account, ContentBarrier, Context, Router, Session, StanzaView, database_timeout::within_timeout, should_store,
+};
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
@@ -305,7 +307,7 @@ fn quota_of(account: &Account, limit: &Limit) -> String {
 fn is_automatic(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Error) => true,
-        Kind::Message(_) => StanzaView::new(stanza).content() <= Content::Receipt,
+        Kind::Message(_) => !StanzaView::new(stanza).counts_for(ContentBarrier::YoungQuota),
         Kind::Presence(_) | Kind::Iq(_) => false,
     }
 }

@@ -16,6 +16,7 @@ mod legitimate;
 mod shapes;
 mod world;
 
+use router::ContentBarrier;
 use shapes::{Indirect, Payload, Shape};
 use world::World;
 
@@ -25,32 +26,44 @@ enum Origin {
     Remote,
 }
 
-/// Declares the barriers, each with the test that checks its column.
+/// Declares the columns of each [`ContentBarrier`], with one test per column. A barrier without one fails to compile.
 macro_rules! barriers {
-    ($($variant:ident => $test:ident,)+) => {
+    ($($($product:ident)|+ { $($variant:ident => $test:ident,)+ })+) => {
+        const _: fn(ContentBarrier) = |barrier| match barrier {
+            $($(ContentBarrier::$product)|+)|+ => (),
+        };
+
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         enum Barrier {
-            $($variant,)+
+            $($($variant,)+)+
         }
 
-        $(
+        $($(
             #[tokio::test]
             async fn $test() {
                 Box::pin(check_column(Barrier::$variant)).await;
             }
-        )+
+        )+)+
     };
 }
 
 barriers! {
-    PairRule => no_shape_evades_a_rule_between_two_people,
-    WordRule => no_shape_evades_a_word_rule,
-    LinkRule => no_shape_evades_a_link_rule,
-    MaskRule => no_shape_evades_masking,
-    PairHook => no_shape_evades_a_hook_between_two_people,
-    SpamLimit => no_shape_evades_the_spam_limit,
-    StrangerRefusal => no_shape_evades_stranger_refusal,
-    Compliance => no_shape_evades_the_compliance_archive,
+    Policy {
+        PairRule => no_shape_evades_a_rule_between_two_people,
+        WordRule => no_shape_evades_a_word_rule,
+        LinkRule => no_shape_evades_a_link_rule,
+        MaskRule => no_shape_evades_masking,
+        PairHook => no_shape_evades_a_hook_between_two_people,
+    }
+    StrangerRate | YoungQuota {
+        SpamLimit => no_shape_evades_the_spam_limit,
+    }
+    StrangerPolicy {
+        StrangerRefusal => no_shape_evades_stranger_refusal,
+    }
+    Compliance {
+        Compliance => no_shape_evades_the_compliance_archive,
+    }
 }
 
 /// What became of a text.

@@ -85,7 +85,7 @@ impl World {
             Barrier::LinkRule => self.set_rule("links", json!({ "links": true })).await,
             Barrier::MaskRule => {
                 self.set_rule("mask", json!({ "words": ["zebra"], "effect": "mask" }))
-                    .await
+                    .await;
             }
             Barrier::PairHook => {
                 let hook = Receiver::start(|_| Some((200, json!({ "decision": "refuse" }).to_string())));

@@ -41,6 +41,21 @@ pub enum Content {
     Visible,
 }
 
+/// A mechanism that limits or records what people write to each other. Each has columns in `/tests/stories/barriers/`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ContentBarrier {
+    /// Rules and hooks. A rule also drops lesser content, but does not count it as a hit.
+    Policy,
+    /// `s2s.stranger_messages`, and the per-sender spam statistics.
+    StrangerRate,
+    /// The new-recipient quota of young accounts and guests. Receipts have a separate one.
+    YoungQuota,
+    /// Holding or refusing messages from strangers. Lesser content is dropped.
+    StrangerPolicy,
+    /// The compliance archive.
+    Compliance,
+}
+
 impl<'a> StanzaView<'a> {
     /// Views a stanza as it is addressed.
     #[must_use]
@@ -99,6 +114,18 @@ impl<'a> StanzaView<'a> {
             }
             children.iter().map(content_of).max().unwrap_or(Content::Empty)
         })
+    }
+
+    /// Whether the content is significant enough for `barrier` to treat it as a message.
+    #[must_use]
+    pub fn counts_for(&self, barrier: ContentBarrier) -> bool {
+        let threshold = match barrier {
+            ContentBarrier::Policy => Content::Visible,
+            ContentBarrier::StrangerRate => Content::Data,
+            ContentBarrier::YoungQuota | ContentBarrier::Compliance => Content::Metadata,
+            ContentBarrier::StrangerPolicy => Content::Receipt,
+        };
+        self.content() >= threshold
     }
 
     /// Whether the content is [`Content::Visible`].
