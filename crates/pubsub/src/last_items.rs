@@ -319,8 +319,9 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
         && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
     let from = sender(engine, owner.as_str())?;
     let cause = match options {
-        _ if is_interested => Cause::Interest,
+        // Checked first, because a stranger can pick a node name that every client is interested in.
         Some(options) if options.is_unrequested => Cause::Unrequested,
+        _ if is_interested => Cause::Interest,
         _ => Cause::Subscription,
     };
     is_due.then_some(DueItem {

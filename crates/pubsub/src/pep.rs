@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Settings,
-    announce::FEATURE,
+    announce::{self, FEATURE},
     approval,
     call::{Actor, Call, storage_error},
     clients::Capabilities,
@@ -115,8 +115,18 @@ impl Pubsub {
         if let Some(to_owners) = done.to_owners {
             to_owners.send(call).await;
         }
-        let messages = announced.to_own_clients.into_iter().chain(done.messages);
-        messages.for_each(|message| request.send(message));
+        for message in announced.to_own_clients {
+            request.send(message);
+        }
+        let requester = &call.actor.jid;
+        for message in done.messages {
+            // The requester gets the answer first. For anybody else, rules and hooks apply.
+            if message.to.as_ref().map(Jid::bare_str) == Some(requester.bare_str()) {
+                request.send(message);
+            } else {
+                announce::send(&request.cx, requester, message).await;
+            }
+        }
         done.answer
     }
 }
@@ -272,8 +282,11 @@ pub(crate) async fn change_for_client(
     if let Some(to_owners) = done.to_owners {
         to_owners.send(&call).await;
     }
-    for message in announced.to_own_clients.into_iter().chain(done.messages) {
+    for message in announced.to_own_clients {
         cx.send(message).await;
+    }
+    for message in done.messages {
+        announce::send(cx, from, message).await;
     }
     Ok(announced.recipients * RECIPIENT_COST)
 }

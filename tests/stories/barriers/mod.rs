@@ -12,6 +12,7 @@ macro_rules! variants {
     }};
 }
 
+mod last_items;
 mod legitimate;
 mod shapes;
 mod world;

@@ -267,6 +267,45 @@ async fn a_stranger_gets_no_text_past_a_policy_by_subscribing_the_user() {
     assert_eq!(messages(&mut juliet).len(), 1, "she has asked for this");
 }
 
+#[tokio::test]
+async fn a_last_item_deferred_for_a_slow_client_obeys_the_stranger_policy() {
+    use storage::StrangerPolicy::{Deliver, Refuse};
+    for (policy, first) in [(Deliver, "node='spam'"), (Refuse, "node='news'")] {
+        let bounds = router::Settings {
+            inbox_stanzas: 100,
+            ..router::Settings::default()
+        };
+        let harness = Harness::bounded(Default::default(), bounds).await;
+        let mut juliet = harness.online(JULIET).await;
+        let mut romeo = harness.online(ROMEO).await;
+        for node in ["spam", "news"] {
+            create(&mut romeo, node, &[("send_last_published_item", "on_sub_and_presence")]).await;
+            does(&mut romeo, &publish(SERVICE, node, "1")).await;
+        }
+        crate::subscribe(&mut juliet, "news").await;
+        let entry = format!("<subscription jid='{HERS}' subscription='subscribed'/>");
+        let change = format!("<subscriptions node='spam'>{entry}</subscriptions>");
+        does(&mut romeo, &owner_set(SERVICE, &change)).await;
+
+        let router = &harness.router;
+        let host = router.hosts().id("localhost").unwrap();
+        let policies = router.storage().stranger_policies();
+        policies.set_for_host(host, policy).await.unwrap();
+        router.replace_hosts(router.storage().hosts().list().await.unwrap());
+
+        let mut phone = harness.client("juliet@localhost/phone").await;
+        for _ in 0..60 {
+            let filler = Stanza::iq(protocol::IqType::Result).id("filler");
+            router.context().send_to_session(&phone.session, filler);
+        }
+        phone.sends("<presence/>").await;
+        assert!(messages(&mut phone).is_empty(), "both items are deferred");
+        phone.waits().await;
+        let received = messages(&mut phone)[0].to_xml();
+        assert!(received.contains(first), "{policy:?}: {received}");
+    }
+}
+
 /// XEP-0060 §6.5.4.
 #[tokio::test]
 async fn long_lists_are_cut_for_other_servers() {

@@ -1,0 +1,53 @@
+//! Last items from a local stranger's PEP node, to which the stranger has subscribed Bob.
+
+use protocol::{Stanza, ns};
+use testkit::interests::appears;
+
+use super::{
+    Barrier, Origin, World,
+    shapes::entry,
+    world::{BOB, drain},
+};
+
+const NODE: &str = "urn:xmpp:microblog:0";
+
+#[tokio::test]
+async fn a_forced_pep_subscription_evades_no_barrier_on_approval_or_at_login() {
+    for barrier in [
+        None,
+        Some(Barrier::WordRule),
+        Some(Barrier::PairHook),
+        Some(Barrier::StrangerRefusal),
+    ] {
+        let mut world = World::open(Origin::Local).await;
+        if let Some(barrier) = barrier {
+            world.raise(barrier).await;
+        }
+        let publish = format!(
+            "<publish node='{NODE}'><item>{}</item></publish><publish-options><x xmlns='jabber:x:data' type='submit'>\
+             <field var='FORM_TYPE' type='hidden'><value>{}#publish-options</value></field>\
+             <field var='pubsub#access_model'><value>open</value></field></x></publish-options>",
+            entry("zebra"),
+            ns::PUBSUB
+        );
+        world.send(&request(ns::PUBSUB, &publish)).await;
+        for state in ["pending", "subscribed"] {
+            let subscription = format!("<subscription jid='{BOB}' subscription='{state}'/>");
+            let change = format!("<subscriptions node='{NODE}'>{subscription}</subscriptions>");
+            world.send(&request(ns::PUBSUB_OWNER, &change)).await;
+        }
+        let on_approval = world.received().await;
+        assert_eq!(on_approval.contains("zebra"), barrier.is_none(), "{barrier:?}");
+
+        let harness = &world.server.harness;
+        let mut phone = harness.client("bob@localhost/phone").await;
+        let stanzas = appears(harness, &mut phone, &[NODE]).await;
+        harness.router.settled().await;
+        let at_login = stanzas.iter().map(Stanza::to_xml).collect::<String>() + &drain(&mut phone);
+        assert_eq!(at_login.contains("zebra"), barrier.is_none(), "{barrier:?}");
+    }
+}
+
+fn request(namespace: &str, payload: &str) -> String {
+    format!("<iq type='set' id='p'><pubsub xmlns='{namespace}'>{payload}</pubsub></iq>")
+}
