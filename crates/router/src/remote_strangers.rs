@@ -7,7 +7,9 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use tokio::time::Instant;
 
-use crate::{Account, ContentBarrier, Flow, Router, StanzaView, Trust, should_store, solicited::is_solicited};
+use crate::{
+    Account, ContentBarrier, Flow, Router, StanzaView, Trust, over_quota, should_store, solicited::is_solicited,
+};
 
 /// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
@@ -113,7 +115,8 @@ impl Router {
     ) -> Result<bool, StanzaError> {
         let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
         let is_remote = |sender: &&Jid| is_new && !self.services().is_local(sender.domain());
-        let Some(sender) = flow.stanza.from.as_ref().filter(is_remote) else {
+        let relayed_for = self.relayed_for(flow, account).filter(is_remote);
+        let Some(sender) = relayed_for.or(flow.stanza.from.as_ref().filter(is_remote)) else {
             return Ok(true);
         };
         let trust = account.map_or_else(|| self.trust_of_server(sender), |account| self.trust(account, sender));
@@ -145,7 +148,21 @@ impl Router {
         let Err(text) = admitted else { return Ok(true) };
         self.note_excess(sender, limit);
         self.trace_flow(flow, crate::Step::RateExceeded);
+        // A room reports only this error to the author.
+        if relayed_for.is_some() {
+            return Err(over_quota());
+        }
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
+    }
+
+    /// The user for whom a local service relays a message that the account did not ask for, such as an invitation.
+    fn relayed_for<'f>(&self, flow: &'f Flow<'_>, account: Option<&Account>) -> Option<&'f Jid> {
+        let initiator = flow.initiator.as_ref()?;
+        let message = &flow.stanza;
+        let is_unrequested = matches!(message.kind, Kind::Message(_))
+            && self.is_relay(message.from.as_ref()?)
+            && account.is_none_or(|account| self.sender_of(account, message).trust.is_stranger());
+        is_unrequested.then_some(initiator)
     }
 }
 

@@ -175,3 +175,19 @@ async fn a_hooks_approval_does_not_pass_to_the_next_holder_of_a_nickname() {
     assert!(!drain(&mut world.carol).contains("psst"));
     assert!(drain(&mut world.alice).contains("belongs to somebody else"));
 }
+
+#[tokio::test]
+async fn an_occupant_at_the_spam_limit_can_still_speak_and_reply() {
+    let mut world = World::open(Origin::Remote).await;
+    world.raise(Barrier::SpamLimit).await;
+    let private = Shape::Indirect(Indirect::RoomPrivateMessage);
+    assert_eq!(world.attempt(private).await, Outcome::Stopped);
+
+    let public = format!("<message type='groupchat' to='{ROOM}'><body>hello all</body></message>");
+    world.send(&public).await;
+    assert!(world.received().await.contains("hello all"));
+
+    let question = format!("<message type='chat' to='{ROOM}/A'><body>yes?</body></message>");
+    world.bob.sends(&question).await;
+    assert_eq!(world.attempt(private).await, Outcome::Delivered);
+}

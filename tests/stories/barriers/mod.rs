@@ -105,20 +105,21 @@ fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
     {
         return Outcome::Stopped;
     }
-    let is_relayed = match shape {
-        Shape::Direct(..) | Shape::Indirect(Indirect::ErrorText | Indirect::SubscriptionStatus) => false,
-        Shape::Indirect(
-            Indirect::PubsubItem
-            | Indirect::PubsubLastItem
+    let is_published = match shape {
+        Shape::Direct(..)
+        | Shape::Indirect(
+            Indirect::ErrorText
+            | Indirect::SubscriptionStatus
             | Indirect::RoomPrivateMessage
             | Indirect::RoomInvitation
             | Indirect::RoomDecline,
-        ) => true,
+        ) => false,
+        Shape::Indirect(Indirect::PubsubItem | Indirect::PubsubLastItem) => true,
     };
     match barrier {
         None => Outcome::Delivered,
-        // Rooms and PubSub apply their own rate limits to remote senders.
-        Some(Barrier::SpamLimit) if is_relayed && origin == Origin::Remote => Outcome::Delivered,
+        // The node's local owner chose the recipients, and PubSub has its own rate limit for remote publishers.
+        Some(Barrier::SpamLimit) if is_published && origin == Origin::Remote => Outcome::Delivered,
         Some(Barrier::Compliance) => Outcome::DeliveredAndRecorded,
         Some(
             Barrier::PairRule
