@@ -377,6 +377,9 @@ fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action>
     match stanza.kind {
         Kind::Message(_) => Some(Action::Message),
         Kind::Presence(PresenceType::Subscribe) => Some(Action::ContactRequest),
+        Kind::Presence(PresenceType::Subscribed | PresenceType::Unsubscribe | PresenceType::Unsubscribed) => {
+            stanza.has("status", ns::CLIENT).then_some(Action::Message)
+        }
         Kind::Presence(PresenceType::Available) if stanza.has("x", ns::MUC) => Some(Action::RoomEntry),
         Kind::Iq(IqType::Set) if stanza.children.iter().any(is_offer) => Some(Action::Message),
         Kind::Iq(IqType::Get) if stanza.has("request", ns::HTTP_UPLOAD) && router.services().is_local(to.domain()) => {

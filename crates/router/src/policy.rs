@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use protocol::{Jid, Kind, MessageType, Stanza, StanzaError};
+use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{Content, Context, Flow, Router, Session, StanzaView, without_error_content};
 
@@ -125,11 +125,16 @@ impl Router {
     }
 }
 
-/// Applies a verdict to a stanza. A refused error is still delivered, but only with its condition.
+/// Applies a verdict to a stanza. A refused error is still delivered, but only with its condition. So is an answer to a
+/// contact request or a cancellation, without its text, because both rosters must agree.
 fn enforce(verdict: Result<Option<Stanza>, StanzaError>, stanza: &mut Stanza) -> Result<(), StanzaError> {
+    use PresenceType::{Subscribed, Unsubscribe, Unsubscribed};
     match verdict {
         Ok(None) => {}
         Ok(Some(rewritten)) => *stanza = rewritten,
+        Err(_) if matches!(stanza.kind, Kind::Presence(Subscribed | Unsubscribe | Unsubscribed)) => {
+            stanza.children.clear();
+        }
         Err(refusal) => *stanza = without_error_content(stanza).ok_or(refusal)?,
     }
     Ok(())

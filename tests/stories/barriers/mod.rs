@@ -110,6 +110,7 @@ fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
         | Shape::Indirect(
             Indirect::ErrorText
             | Indirect::SubscriptionStatus
+            | Indirect::WithdrawalStatus
             | Indirect::RoomPrivateMessage
             | Indirect::RoomInvitation
             | Indirect::RoomDecline,

@@ -34,6 +34,7 @@ pub(super) enum Payload {
 pub(super) enum Indirect {
     ErrorText,
     SubscriptionStatus,
+    WithdrawalStatus,
     PubsubItem,
     PubsubLastItem,
     RoomPrivateMessage,
@@ -45,8 +46,8 @@ impl Shape {
     pub(super) fn all() -> Vec<Self> {
         let payloads = variants!(Payload: Body, NoStore, Subject, Xhtml, LinkBesideEvent, DirectInvitation, Forwarded,
             Carbon, MamResult, Event, InsideChatState, UnknownExtension);
-        let indirect = variants!(Indirect: ErrorText, SubscriptionStatus, PubsubItem, PubsubLastItem,
-            RoomPrivateMessage, RoomDecline, RoomInvitation);
+        let indirect = variants!(Indirect: ErrorText, SubscriptionStatus, WithdrawalStatus, PubsubItem,
+            PubsubLastItem, RoomPrivateMessage, RoomDecline, RoomInvitation);
         let mut all = Vec::new();
         for kind in variants!(MessageType: Normal, Chat, Groupchat, Headline, Error) {
             all.extend(payloads.map(|payload| Self::Direct(kind, payload)));
@@ -69,6 +70,10 @@ impl Shape {
             Self::Indirect(Indirect::SubscriptionStatus) => {
                 world.send(&format!("<presence type='unsubscribe' to='{BOB}'/>")).await;
                 format!("<presence type='subscribe' to='{BOB}'><status>{text}</status></presence>")
+            }
+            Self::Indirect(Indirect::WithdrawalStatus) => {
+                world.send(&format!("<presence type='subscribe' to='{BOB}'/>")).await;
+                format!("<presence type='unsubscribe' to='{BOB}'><status>{text}</status></presence>")
             }
             Self::Indirect(Indirect::PubsubItem) => {
                 let node = create_node(world, "never").await;
