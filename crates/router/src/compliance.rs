@@ -1,20 +1,30 @@
 //! The compliance archive of a host. It gets each message once, where the message enters the host: from a client, for an
 //! account, or for a room. Hints, preferences and retractions do not count.
 
-use std::{collections::HashMap, hash::BuildHasher as _, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    hash::BuildHasher as _,
+    sync::Arc,
+};
 
 use parking_lot::Mutex;
-use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
+use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::{HostId, LogOwner, StoredMessage};
 
-use crate::{Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, message_store};
+use crate::{
+    Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, message_rules::is_archive_result, message_store,
+};
 
-/// Number of messages of rooms that are remembered.
+/// Capacity of [`Recent`] and of [`Replays`].
 const RECENT_MAX: usize = 10_000;
 
 /// Hashes of the last messages of rooms, each with the device that got it first. A room sends a message to each device of a user.
 #[derive(Default)]
 pub(crate) struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
+
+/// Hashes of recently recorded MAM results and last items, which other servers send again for each device and login.
+#[derive(Default)]
+pub(crate) struct Replays(Mutex<HashSet<u64>>);
 
 impl Router {
     /// Records a message of a local client.
@@ -53,7 +63,16 @@ impl Router {
         if is_per_device && !self.recently_recorded.add(message, account) {
             return Ok(());
         }
-        self.add_record(host, flow, self.sender_of(account, message).trust)
+
+        let replay = self.recorded_replays.key(&view, account);
+        if replay.is_some_and(|key| self.recorded_replays.contains(key)) {
+            return Ok(());
+        }
+        self.add_record(host, flow, self.sender_of(account, message).trust)?;
+        if let Some(key) = replay {
+            self.recorded_replays.insert(key);
+        }
+        Ok(())
     }
 
     /// Records a message from outside for a local room. Errors: as [`Self::record_sent`].
@@ -112,6 +131,36 @@ impl Recent {
         let parts = (&account.jid, &message.from, &message.id, content);
         let hash = hashes.hasher().hash_one(parts);
         *hashes.entry(hash).or_insert_with(|| message.to.clone()) == message.to
+    }
+}
+
+impl Replays {
+    /// Identifies a replay by its whole payload, so that reusing an ID hides nothing. `None` for a live message.
+    fn key(&self, view: &StanzaView<'_>, account: &Account) -> Option<u64> {
+        let message = view.stanza();
+        let is_replay = is_archive_result(message) || message.has("delay", ns::DELAY);
+        if !is_replay || !view.is_notification() {
+            return None;
+        }
+        let mut payloads = Vec::new();
+        for wrapper in view.wrappers() {
+            let mut element = wrapper.to_element();
+            element.attributes.retain(|(name, _)| name.as_str() != "queryid");
+            payloads.push(element.to_xml());
+        }
+        Some(self.0.lock().hasher().hash_one((&account.jid, &message.from, payloads)))
+    }
+
+    fn contains(&self, key: u64) -> bool {
+        self.0.lock().contains(&key)
+    }
+
+    fn insert(&self, key: u64) {
+        let mut keys = self.0.lock();
+        if keys.len() >= RECENT_MAX {
+            keys.clear();
+        }
+        keys.insert(key);
     }
 }
 

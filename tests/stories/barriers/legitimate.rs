@@ -191,3 +191,19 @@ async fn an_occupant_at_the_spam_limit_can_still_speak_and_reply() {
     world.bob.sends(&question).await;
     assert_eq!(world.attempt(private).await, Outcome::Delivered);
 }
+
+#[tokio::test]
+async fn the_compliance_archive_records_a_replay_again_only_if_it_changed() {
+    let mut world = World::open(Origin::Remote).await;
+    world.raise(Barrier::Compliance).await;
+    for (query, text) in ["original", "original", "changed"].into_iter().enumerate() {
+        let result = Payload::MamResult.xml(text);
+        let result = result.replace("<result ", &format!("<result queryid='{query}' "));
+        let delay = format!("<delay xmlns='{}' stamp='2020-01-01T00:00:0{query}Z'/>", ns::DELAY);
+        for payload in [result, event("news", &entry(text)) + &delay] {
+            world.send(&message(MessageType::Headline, &payload)).await;
+            assert!(world.received().await.contains(text));
+        }
+        assert_eq!(world.records(text).await, 2, "query {query}");
+    }
+}

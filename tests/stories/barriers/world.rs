@@ -157,6 +157,14 @@ impl World {
             return Outcome::Stopped;
         }
 
+        match self.records(&text).await {
+            0 => Outcome::Delivered,
+            _ => Outcome::DeliveredAndRecorded,
+        }
+    }
+
+    /// How many of the latest compliance records are from Alice and contain this text.
+    pub(super) async fn records(&self, text: &str) -> usize {
         let router = &self.server.harness.router;
         let owner = LogOwner::Host(router.hosts().id("localhost").unwrap());
         let all = ArchiveFilter::default();
@@ -166,11 +174,9 @@ impl World {
             .archived(owner, &all, PageEnd::Newest, 10)
             .await
             .unwrap();
-        let mut by_alice = rows.iter().filter(|row| row.peer.as_str() == self.sender());
-        match by_alice.any(|row| String::from_utf8_lossy(&row.stanza).contains(&text)) {
-            true => Outcome::DeliveredAndRecorded,
-            false => Outcome::Delivered,
-        }
+        rows.iter()
+            .filter(|row| row.peer.as_str() == self.sender() && String::from_utf8_lossy(&row.stanza).contains(text))
+            .count()
     }
 
     /// Sends a stanza as Alice, and waits for its effects.
