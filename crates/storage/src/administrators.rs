@@ -225,8 +225,6 @@ impl Administrators {
             .await?;
         let values = args![account, role.word(), role.host(), self.clock.now(), by];
         tx.execute(ADD, values).await?;
-        tx.suspend_recovery_address(account).await?;
-        tx.end_recovery_confirmation(account).await?;
         tx.commit().await?;
         Ok(RoleChange::Done)
     }

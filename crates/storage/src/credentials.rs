@@ -156,17 +156,17 @@ impl Accounts {
         let (is_met, extent) = match condition {
             None => (true, Extent::All),
             Some(Condition::Version(version, device)) => (version == current, Extent::ExceptPushOf(device)),
-            Some(Condition::Link(token_hash)) => (tx.use_password_link(account, token_hash).await?, Extent::All),
+            Some(Condition::Link(token_hash)) => {
+                let extent = if tx.is_recovery_link(account, token_hash).await? {
+                    Extent::ExceptRecoveryAddress
+                } else {
+                    Extent::All
+                };
+                (tx.use_password_link(account, token_hash).await?, extent)
+            }
         };
         if !is_met {
             return Ok(None);
-        }
-        let is_recovery = match condition {
-            Some(Condition::Link(token_hash)) => tx.is_recovery_link(account, token_hash).await?,
-            Some(Condition::Version(..)) | None => false,
-        };
-        if !is_recovery {
-            tx.suspend_recovery_address(account).await?;
         }
         if condition.is_none() {
             tx.execute(UNMARK_WEAK, args![account]).await?;

@@ -7,7 +7,7 @@
 use jiff::Timestamp;
 
 use crate::db::{Row, Transaction, args};
-use crate::{AccountId, Accounts, StorageError};
+use crate::{AccountId, Accounts, GrantKind, StorageError};
 
 /// A confirmed recovery address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +58,13 @@ pub enum RecoveryOutcome {
     /// Nothing changed, because the password, token or address is no longer current.
     Outdated,
 }
+
+/// What ends when the address is replaced or removed.
+const RECOVERY_GRANTS: &[GrantKind] = &[
+    GrantKind::RecoveryAddress,
+    GrantKind::RecoveryConfirmation,
+    GrantKind::PasswordLink,
+];
 
 const FIND: &str = "SELECT address, suspended FROM recovery_addresses WHERE account_id = ?";
 
@@ -110,7 +117,7 @@ impl Accounts {
                 token_hash,
                 expires_at,
             } => {
-                tx.end_recovery_confirmation(account).await?;
+                tx.discard_grants(account, &[GrantKind::RecoveryConfirmation]).await?;
                 tx.execute(REQUEST, args![account, address, token_hash, expires_at])
                     .await?;
                 None
@@ -120,9 +127,7 @@ impl Accounts {
                     return Ok(RecoveryOutcome::Outdated);
                 };
                 let address = row.text(0)?;
-                tx.end_recovery_confirmation(account).await?;
-                tx.end_recovery_address(account).await?;
-                tx.end_password_links(account).await?;
+                tx.discard_grants(account, RECOVERY_GRANTS).await?;
                 tx.execute(ADD, args![account, address.as_str()]).await?;
                 current
             }
@@ -130,14 +135,12 @@ impl Accounts {
                 if current.as_deref() != Some(address) {
                     return Ok(RecoveryOutcome::Outdated);
                 }
-                tx.end_recovery_confirmation(account).await?;
+                tx.discard_grants(account, &[GrantKind::RecoveryConfirmation]).await?;
                 tx.execute(RESUME, args![account]).await?;
                 None
             }
             RecoveryChange::Remove => {
-                tx.end_recovery_confirmation(account).await?;
-                tx.end_recovery_address(account).await?;
-                tx.end_password_links(account).await?;
+                tx.discard_grants(account, RECOVERY_GRANTS).await?;
                 current
             }
         };
@@ -184,24 +187,6 @@ impl Transaction {
     ) -> Result<bool, StorageError> {
         const BOUND: &str = "SELECT account_id FROM recovery_addresses WHERE account_id = ? AND link_hash = ?";
         Ok(self.row(BOUND, args![account, token_hash]).await?.is_some())
-    }
-
-    /// Stops links to the recovery address until the user approves it again. Call it before ending password reset links.
-    pub(crate) async fn suspend_recovery_address(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const SUSPEND: &str = "UPDATE recovery_addresses SET suspended = 1 WHERE account_id = ?";
-        self.execute(SUSPEND, args![account]).await.map(drop)
-    }
-
-    /// Deletes the recovery address. Call it before ending password reset links.
-    pub(crate) async fn end_recovery_address(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const END: &str = "DELETE FROM recovery_addresses WHERE account_id = ?";
-        self.execute(END, args![account]).await.map(drop)
-    }
-
-    /// Invalidates the pending confirmation link.
-    pub(crate) async fn end_recovery_confirmation(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const END: &str = "DELETE FROM recovery_confirmations WHERE account_id = ?";
-        self.execute(END, args![account]).await.map(drop)
     }
 }
 

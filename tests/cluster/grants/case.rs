@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use auth::DeviceSecret;
 use protocol::Jid;
 use serde_json::{Value, json};
-use storage::{Account, DevicePassword, GrantKind, RevocationEvent, Role, SourceLink};
+use storage::{Account, DevicePassword, GrantKind, RecoveryChange, RevocationEvent, Role, SourceLink};
 use testkit::{other_servers::enable_push, wire::Wire};
 use tests::support::{process::DOMAIN, receiver::Receiver};
 
@@ -53,6 +53,7 @@ impl Case {
         };
         let jid: Jid = format!("{name}@{host}").parse()?;
         let account = create_owner(world, &jid).await?;
+        add_recovery_addresses(world, &account).await?;
 
         let xmpp = Xmpp::new(world.addresses.c2s_tls, &jid);
         let fast_token = xmpp.request_token().await?;
@@ -126,6 +127,7 @@ impl Case {
     /// Tries a grant. `sessions` are the full JIDs that the node has.
     pub(super) async fn works(&mut self, world: &World, kind: GrantKind, sessions: &[String]) -> Result<bool> {
         let id = self.account.id;
+        let accounts = world.storage.accounts();
         Ok(match kind {
             GrantKind::Session => sessions.contains(&format!("{}/older", self.jid)),
             GrantKind::UnboundStream => bind(&mut self.unbound, "late").await,
@@ -139,6 +141,12 @@ impl Case {
             GrantKind::Role => world.storage.administrators().role(id).await?.is_some(),
             GrantKind::ApiToken => self.api.get("/api/v1/hosts")?.is_accepted()?,
             GrantKind::ScopedToken => self.scoped_api.get("/api/v1/feeds/rooms/events")?.is_accepted()?,
+            // Administrators get no reset emails, so this reads the state. The tests of `ops` cover the emails.
+            GrantKind::RecoveryAddress => {
+                let is_unlocked = accounts.get(id).await?.is_some_and(|it| it.lock.is_none());
+                is_unlocked && accounts.recovery_address(id).await?.is_some_and(|it| !it.is_suspended)
+            }
+            GrantKind::RecoveryConfirmation => accounts.recovery_confirmation(&id.get().to_be_bytes()).await?.is_some(),
             GrantKind::PasswordLink => self.public.get(&self.password_link)?.is_accepted()?,
             GrantKind::IssuedPasswordLink => self.public.get(&self.issued_password_link)?.is_accepted()?,
             GrantKind::Invitation => self.public.get(&self.invitation)?.is_accepted()?,
@@ -183,6 +191,23 @@ async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
             .await?;
     }
     Ok(account)
+}
+
+/// Stores a confirmed address and a pending one, whose token hash is the account ID.
+async fn add_recovery_addresses(world: &World, account: &Account) -> Result<()> {
+    let hash = account.id.get().to_be_bytes();
+    let request = RecoveryChange::Request {
+        address: "owner@home.example",
+        token_hash: &hash,
+        expires_at: storage::later(world.storage.now(), storage::days(1)),
+    };
+    let accounts = world.storage.accounts();
+    for change in [request, RecoveryChange::Confirm(&hash), request] {
+        accounts
+            .change_recovery_address(account.id, account.credentials_version, &change)
+            .await?;
+    }
+    Ok(())
 }
 
 /// Binds a resumable session with push, and drops its connection.

@@ -84,29 +84,31 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         GrantKind::Webhook => 15,
         GrantKind::Hook => 16,
         GrantKind::RoomWebhook => 17,
+        GrantKind::RecoveryAddress => 18,
+        GrantKind::RecoveryConfirmation => 19,
     };
     let Some(event) = event else { return true };
-    // `+` survives. The groups are streams, devices, cookies, role and tokens, links, and integrations.
+    // `+` survives. The groups are streams, devices, cookies, role and tokens, links, integrations, and recovery.
     #[rustfmt::skip]
     let row = match event {
-        PasswordChanged        => "--- ---- -- +++ -++ +++",
-        BackendPasswordChanged => "--- ---- -- +++ -++ +++",
-        BackendEntryChanged    => "+++ +-++ -- +++ -++ +++",
-        BackendChanged         => "--- ---- -- +++ -++ +++",
-        BackendRemoved         => "--- ---- -- +++ -++ +++",
-        DroppedByBackend       => "--- ---- -- --- --- ---",
-        IdentityReplaced       => "--- ---- -- --- --- ---",
-        SignOnEnded            => "--- ++-- -- +++ +++ +++",
-        DeviceLoggedOut        => "--- ---- ++ +++ +++ +++",
-        LoggedOutEverywhere    => "--- +++- -- +++ +++ +++",
-        SecondFactorReset      => "+++ ++++ +- +++ +++ +++",
-        RoleGranted            => "+++ ++++ ++ +++ -++ +++",
-        RoleReduced            => "+++ ++++ ++ ++- --- ---",
-        RoleRevoked            => "+++ ++++ +- --- +-- ---",
-        TokenRevoked           => "+++ ++++ ++ +-- +-- ---",
-        Locked                 => "--- ---- -- +-- --- ---",
-        Deleted                => "--- ---- -- --- --- ---",
-        HostDisabled           => "--- +--- -- +++ -++ +++",
+        PasswordChanged        => "--- ---- -- +++ -++ +++ --",
+        BackendPasswordChanged => "--- ---- -- +++ -++ +++ --",
+        BackendEntryChanged    => "+++ +-++ -- +++ -++ +++ ++",
+        BackendChanged         => "--- ---- -- +++ -++ +++ --",
+        BackendRemoved         => "--- ---- -- +++ -++ +++ --",
+        DroppedByBackend       => "--- ---- -- --- --- --- --",
+        IdentityReplaced       => "--- ---- -- --- --- --- --",
+        SignOnEnded            => "--- ++-- -- +++ +++ +++ ++",
+        DeviceLoggedOut        => "--- ---- ++ +++ +++ +++ ++",
+        LoggedOutEverywhere    => "--- +++- -- +++ +++ +++ ++",
+        SecondFactorReset      => "+++ ++++ +- +++ +++ +++ ++",
+        RoleGranted            => "+++ ++++ ++ +++ -++ +++ --",
+        RoleReduced            => "+++ ++++ ++ ++- --- --- --",
+        RoleRevoked            => "+++ ++++ +- --- +-- --- ++",
+        TokenRevoked           => "+++ ++++ ++ +-- +-- --- ++",
+        Locked                 => "--- ---- -- +-- --- --- --",
+        Deleted                => "--- ---- -- --- --- --- --",
+        HostDisabled           => "--- +--- -- +++ -++ +++ +-",
     };
     row.replace(' ', "").as_bytes()[column] == b'+'
 }

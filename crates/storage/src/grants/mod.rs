@@ -55,6 +55,9 @@ described! {
         Role = "administrator role",
         ApiToken = "API tokens",
         ScopedToken = "scoped tokens (bots and feed readers)",
+        // Kinds are revoked in this order, and `bind_recovery_link` relies on the address preceding the links.
+        RecoveryAddress = "recovery address",
+        RecoveryConfirmation = "pending recovery address confirmation",
         PasswordLink = "password links for the account",
         IssuedPasswordLink = "password links it created",
         Invitation = "invitations it created",
@@ -67,7 +70,7 @@ described! {
 described! {
     /// A change that takes access away from an account.
     RevocationEvent {
-        PasswordChanged = "Password changed (the client that changed it keeps its session and push)",
+        PasswordChanged = "Password changed (the client that changed it keeps its session and push; a reset by email keeps the recovery address)",
         BackendPasswordChanged = "Password changed in the authentication backend",
         BackendEntryChanged = "Entry changed in a directory that does not record password changes",
         BackendChanged = "Account moved to another backend",
@@ -92,7 +95,7 @@ described! {
     /// What an event does to a grant.
     GrantOutcome {
         End = "Ends",
-        Disable = "Disabled until an administrator saves it again",
+        Disable = "Disabled until it is saved again",
         Suspend = "Refused until the event is undone",
         Keep = "Remains",
     }
@@ -110,21 +113,28 @@ impl GrantKind {
         use RevocationEvent::*;
 
         match event {
-            PasswordChanged | BackendPasswordChanged | BackendChanged | BackendRemoved => match self {
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | PasswordLink => End,
+            PasswordChanged => match self {
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryConfirmation => End,
+                RecoveryAddress => Disable,
+                Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
+            },
+            BackendPasswordChanged | BackendChanged | BackendRemoved => match self {
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => End,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
             },
             // The change may be a new phone number, which must not disconnect anybody.
             BackendEntryChanged => match self {
                 FastToken | PortalCookie | ConsoleCookie | PasswordLink => End,
                 Session | UnboundStream | DetachedSession | PushRegistration | DevicePassword | WebChatLogin | Role
-                | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook
+                | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             DroppedByBackend | IdentityReplaced | Deleted => match self {
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink
-                | IssuedPasswordLink | Invitation => End,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
+                | Invitation | RecoveryAddress | RecoveryConfirmation => End,
                 Webhook | Hook | RoomWebhook => Disable,
             },
             // After this event and the next, apps that hold another credential reconnect.
@@ -132,65 +142,67 @@ impl GrantKind {
                 Session | UnboundStream | DetachedSession | DevicePassword | WebChatLogin | PortalCookie
                 | ConsoleCookie => End,
                 PushRegistration | FastToken | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
-                | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             LoggedOutEverywhere => match self {
                 Session | UnboundStream | DetachedSession | WebChatLogin | PortalCookie | ConsoleCookie => End,
                 PushRegistration | FastToken | DevicePassword | Role | ApiToken | ScopedToken | PasswordLink
-                | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress
+                | RecoveryConfirmation => Keep,
             },
             DeviceLoggedOut => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
                 | WebChatLogin => End,
                 PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
-                | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             SecondFactorReset => match self {
                 ConsoleCookie => End,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
-                | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink | Invitation
+                | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             // Somebody with fewer rights may hold a password link for the account.
             RoleGranted => match self {
-                PasswordLink => End,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink
-                | Invitation | Webhook | Hook | RoomWebhook => Keep,
+                PasswordLink | RecoveryConfirmation => End,
+                RecoveryAddress => Disable,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation
+                | Webhook | Hook | RoomWebhook => Keep,
             },
             RoleReduced => match self {
-                PasswordLink | IssuedPasswordLink | Invitation => End,
-                Webhook | Hook | RoomWebhook => Disable,
+                PasswordLink | IssuedPasswordLink | Invitation | RecoveryConfirmation => End,
+                Webhook | Hook | RoomWebhook | RecoveryAddress => Disable,
                 ScopedToken => Suspend,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | ApiToken => Keep,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | Role | ApiToken => Keep,
             },
             RoleRevoked => match self {
                 ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation => End,
                 Webhook | Hook | RoomWebhook => Disable,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | PasswordLink => Keep,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             TokenRevoked => match self {
                 ApiToken | ScopedToken | IssuedPasswordLink | Invitation => End,
                 Webhook | Hook | RoomWebhook => Disable,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | PasswordLink => Keep,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                | PortalCookie | ConsoleCookie | Role | PasswordLink | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             Locked => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | PasswordLink | IssuedPasswordLink
-                | Invitation => End,
+                | Invitation | RecoveryConfirmation => End,
                 Webhook | Hook | RoomWebhook => Disable,
-                FastToken | DevicePassword | WebChatLogin | PortalCookie | ConsoleCookie | ApiToken
-                | ScopedToken => Suspend,
+                FastToken | DevicePassword | WebChatLogin | PortalCookie | ConsoleCookie | ApiToken | ScopedToken
+                | RecoveryAddress => Suspend,
                 Role => Keep,
             },
             // A disabled host accepts no messages, so its push registrations are idle.
             HostDisabled => match self {
-                Session | UnboundStream | DetachedSession | ConsoleCookie | PasswordLink => End,
+                Session | UnboundStream | DetachedSession | ConsoleCookie | PasswordLink | RecoveryConfirmation => End,
                 FastToken | DevicePassword | WebChatLogin | PortalCookie => Suspend,
                 PushRegistration | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook
-                | RoomWebhook => Keep,
+                | RoomWebhook | RecoveryAddress => Keep,
             },
         }
     }

@@ -84,7 +84,8 @@ impl Administrators {
                     }
                 }
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | PasswordLink => {}
+                | WebChatLogin | PortalCookie | ConsoleCookie | Role | RecoveryAddress | RecoveryConfirmation
+                | PasswordLink => {}
             }
         }
         Ok(grants)

@@ -19,6 +19,8 @@ pub(crate) enum Extent<'a> {
     All,
     /// Spares this device's push registrations.
     ExceptPushOf(PushDevice<'a>),
+    /// Spares the recovery address, which received the link that sets the new password.
+    ExceptRecoveryAddress,
     /// Spares the role itself.
     ExceptRole,
     /// Spares what an administrator of this host could create.
@@ -78,9 +80,22 @@ impl Transaction {
             let rows = rows.within(kind, extent);
             match kind.after(event) {
                 GrantOutcome::End => self.end_grants(kind, &rows).await?,
+                GrantOutcome::Disable if kind == GrantKind::RecoveryAddress => {
+                    self.update_grants(&rows, "suspended = 1", args![]).await?;
+                }
                 GrantOutcome::Disable => self.update_grants(&rows, "is_disabled = 1", args![]).await?,
                 // Every lookup of a suspended grant reads the state that suspends it.
                 GrantOutcome::Suspend | GrantOutcome::Keep => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes stored grants that their holder replaces or gives up. The caller has locked the account.
+    pub(crate) async fn discard_grants(&mut self, account: AccountId, kinds: &[GrantKind]) -> Result<(), StorageError> {
+        for &kind in kinds {
+            if let Some(rows) = Rows::of(kind, Holders::Account(account)) {
+                self.end_grants(kind, &rows).await?;
             }
         }
         Ok(())
@@ -229,6 +244,8 @@ impl<'a> Rows<'a> {
             GrantKind::Role => held("administrators"),
             GrantKind::ApiToken => held("api_tokens").and("name NOT IN (SELECT token_name FROM api_token_scopes)", &[]),
             GrantKind::ScopedToken => held("api_tokens").and("name IN (SELECT token_name FROM api_token_scopes)", &[]),
+            GrantKind::RecoveryAddress => held("recovery_addresses"),
+            GrantKind::RecoveryConfirmation => held("recovery_confirmations"),
             GrantKind::PasswordLink => held("invitations").and("purpose = 'password'", &[]),
             GrantKind::IssuedPasswordLink => created("invitations").and("purpose = 'password'", &[]),
             GrantKind::Invitation => created("invitations").and("purpose = 'account'", &[]),
@@ -245,7 +262,7 @@ impl<'a> Rows<'a> {
             (Extent::ExceptPushOf(device), PushRegistration) => {
                 self.and("resource <> ? OR client <> ?", args![device.resource, device.client])
             }
-            (Extent::ExceptRole, Role) => self.and("1 = 0", &[]),
+            (Extent::ExceptRole, Role) | (Extent::ExceptRecoveryAddress, RecoveryAddress) => self.and("1 = 0", &[]),
             (Extent::BeyondHost(host), IssuedPasswordLink) => self.and(
                 "host_id <> ? OR account_id IN (SELECT d.account_id FROM administrators d)",
                 args![host.get()],
