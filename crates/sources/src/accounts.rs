@@ -6,8 +6,8 @@ use protocol::{Element, Jid, ns, xep::search::names_in_vcard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::{
-    AccountId, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData, OriginKind, RevocationEvent,
-    SourceLink,
+    AccountId, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData, OriginKind,
+    RevocationEvent, SourceLink,
 };
 use text::{Text, text};
 
@@ -249,6 +249,9 @@ impl Sources {
                     .relink(account.id, &account.link, &linked.link, noticed)
                     .await?
             {
+                if noticed.is_some() {
+                    self.access_changed(jid, account.id).await;
+                }
                 return Ok(link);
             }
         }

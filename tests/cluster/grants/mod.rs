@@ -97,7 +97,7 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         BackendChanged         => "--- ---- -- +++ -++ +++ --",
         BackendRemoved         => "--- ---- -- +++ -++ +++ --",
         DroppedByBackend       => "--- ---- -- --- --- --- --",
-        IdentityReplaced       => "--- ---- -- --- --- --- --",
+        IdentityReplaced       => "--- ---- -- +++ -++ +++ --",
         SignOnEnded            => "--- ++-- -- +++ +++ +++ ++",
         DeviceLoggedOut        => "--- ---- ++ +++ +++ +++ ++",
         LoggedOutEverywhere    => "--- +++- -- +++ +++ +++ ++",

@@ -3,6 +3,7 @@
 use protocol::Jid;
 use serde_json::json;
 use sources::Identity;
+use storage::Role;
 
 use crate::{
     fake_source::FakeSource,
@@ -12,6 +13,11 @@ use crate::{
 
 fn jid(name: &str) -> Jid {
     Jid::from_parts(Some(name), HOST, None).unwrap()
+}
+
+async fn role(world: &World, name: &str) -> Option<Role> {
+    let account = world.account(name).await.id;
+    world.storage.administrators().role(account).await.unwrap()
 }
 
 fn set_user(source: &FakeSource, name: &str, id: &str) {
@@ -100,6 +106,12 @@ async fn approval_links_an_administrator_to_sso_once_and_expires() {
     sign_on("2", "Romeo").await.unwrap_err();
     assert!(sign_on("1", "romeo").await.unwrap().has_role);
     sign_on("3", "romeo").await.unwrap_err();
+
+    let before = world.account("romeo").await.credentials_version;
+    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    let relinked = sign_on("3", "romeo").await.unwrap();
+    assert!(relinked.has_role);
+    assert!(relinked.account.credentials_version > before);
 }
 
 #[tokio::test]
@@ -117,6 +129,7 @@ async fn rebuilt_directory_drops_nobody_and_can_be_relinked() {
     staff.remove("leaver");
     world.compare("staff").await;
 
+    world.make_owner("a").await;
     build(2);
     assert_has(&problems(&world.sources.compare(HOST, "staff").await), "--all");
     assert_eq!(world.people_of("staff").await, NAMES);
@@ -125,6 +138,7 @@ async fn rebuilt_directory_drops_nobody_and_can_be_relinked() {
     assert_eq!(world.sources.relink_all(HOST, "staff", false).await, Ok(6));
     assert_eq!(world.compare("staff").await.people_count, 6);
     world.check("a", "secret", Ok("a")).await;
+    assert_eq!(role(&world, "a").await, Some(Role::Owner));
     world.check("leaver", "secret", Err(REFUSED)).await;
 
     assert_eq!(world.sources.relink_all(HOST, "staff", true).await, Ok(7));

@@ -76,7 +76,7 @@ described! {
         BackendChanged = "Account moved to another backend",
         BackendRemoved = "Backend removed",
         DroppedByBackend = "User removed or disabled in the backend",
-        IdentityReplaced = "Name assigned to a different person in the backend",
+        IdentityReplaced = "Account relinked to a new backend identity of the same person",
         SignOnEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
         LoggedOutEverywhere = "Log out everywhere",
@@ -119,7 +119,7 @@ impl GrantKind {
                 RecoveryAddress => Disable,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
             },
-            BackendPasswordChanged | BackendChanged | BackendRemoved => match self {
+            BackendPasswordChanged | BackendChanged | BackendRemoved | IdentityReplaced => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
                 | PortalCookie | ConsoleCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => End,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
@@ -131,7 +131,7 @@ impl GrantKind {
                 | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook
                 | RecoveryAddress | RecoveryConfirmation => Keep,
             },
-            DroppedByBackend | IdentityReplaced | Deleted => match self {
+            DroppedByBackend | Deleted => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
                 | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
                 | Invitation | RecoveryAddress | RecoveryConfirmation => End,
