@@ -12,7 +12,7 @@ use storage::{
 use text::{Text, text};
 
 use crate::{
-    Person, Profile, SourceError, Sources,
+    Identity, Person, Profile, SourceError, Sources,
     identity::{Claim, Identities, Link, looks_like},
     registry::Existing,
     source::Source,
@@ -315,12 +315,17 @@ impl Sources {
             left_at: Some(self.storage.now()),
             ..account.link.clone()
         };
-        if !self
-            .storage
-            .accounts()
-            .relink(account.id, &account.link, &link, None)
-            .await?
-        {
+
+        // The last owner must be able to return, for example after a refresh token has expired. Without a stable ID,
+        // a successor with the same name would inherit the role.
+        let has_stable_id = matches!(Remembered::of(&link).identities.get(source), Some(Identity::Id(_)));
+        let accounts = self.storage.accounts();
+        let is_stored = if has_stable_id && self.storage.administrators().is_last_owner(account.id).await? {
+            accounts.relink_keeping_role(account.id, &account.link, &link).await?
+        } else {
+            accounts.relink(account.id, &account.link, &link, None).await?
+        };
+        if !is_stored {
             return Err(changed_meanwhile());
         }
         tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has dropped a person; their sessions end");

@@ -84,6 +84,28 @@ impl Accounts {
         to: &SourceLink,
         noticed: Option<RevocationEvent>,
     ) -> Result<bool, StorageError> {
+        self.replace_link(account, from, to, noticed, Extent::All).await
+    }
+
+    /// Like [`Self::relink`], but a departure spares the role itself. Everything that derives from the role ends.
+    #[crate::boxed]
+    pub async fn relink_keeping_role(
+        &self,
+        account: AccountId,
+        from: &SourceLink,
+        to: &SourceLink,
+    ) -> Result<bool, StorageError> {
+        self.replace_link(account, from, to, None, Extent::ExceptRole).await
+    }
+
+    async fn replace_link(
+        &self,
+        account: AccountId,
+        from: &SourceLink,
+        to: &SourceLink,
+        noticed: Option<RevocationEvent>,
+        departure: Extent<'_>,
+    ) -> Result<bool, StorageError> {
         const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
         const SET: &str = "UPDATE accounts SET in_directory = ?, source_name = ?, source_data = ?, left_source_at = ?, \
                            display_name = ? WHERE id = ?";
@@ -104,7 +126,8 @@ impl Accounts {
             tx.execute(SET, args![to.source.is_some(), source, data, to.left_at, name, account])
                 .await?;
             if from.left_at.is_none() && to.left_at.is_some() {
-                tx.revoke(account, RevocationEvent::DroppedByBackend).await?;
+                tx.revoke_within(Holders::Account(account), RevocationEvent::DroppedByBackend, departure)
+                    .await?;
             } else if from.source != to.source {
                 tx.revoke(account, RevocationEvent::BackendChanged).await?;
             }

@@ -186,3 +186,23 @@ async fn trusted_names_relax_spelling_but_not_identity_or_roles() {
         assert_eq!(provider.sign_on(&world).await.is_ok(), is_accepted, "{name}");
     }
 }
+
+#[tokio::test]
+async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
+    for (id, expected) in [("1", Some(Role::Owner)), ("", None)] {
+        let world = World::new().await;
+        let [staff] = world.fakes(["staff"]);
+        set_user(&staff, "kim", id);
+        set_user(&staff, "lee", "2");
+        world.compare("staff").await;
+        world.make_owner("kim").await;
+
+        staff.remove("kim");
+        world.compare("staff").await;
+        assert_eq!(world.people_of("staff").await, ["lee"]);
+
+        set_user(&staff, "kim", id);
+        world.check("kim", "secret", Ok("kim")).await;
+        assert_eq!(role(&world, "kim").await, expected, "ID {id:?}");
+    }
+}
