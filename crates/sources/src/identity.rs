@@ -36,6 +36,7 @@ fn decide(facts: &Facts<'_>, person: &Person) -> Result<Link, Refusal> {
         Some(refusal) => Err(refusal),
         None if is_approved => Ok(Link::First),
         None if facts.has_left => Err(Refusal::Leaver),
+        None if facts.is_administrator && facts.is_new_issuer => Err(Refusal::Administrator),
         // The account was linked by name before the backend's IDs were known.
         None if facts.linked_name.is_some() => Ok(Link::First),
         None if facts.is_administrator && facts.relation != Relation::Holder => Err(Refusal::Administrator),
@@ -108,6 +109,8 @@ struct Facts<'a> {
     /// The account's name in this backend (by default its unescaped localpart), and in the backend that manages it.
     own_names: [&'a str; 2],
     spelling: Spelling,
+    /// Whether the person has a subject from an issuer, and the account has IDs only from elsewhere.
+    is_new_issuer: bool,
     has_left: bool,
     is_administrator: bool,
 }
@@ -206,6 +209,10 @@ impl Sources {
             approval: approval.filter(|approval| self.storage.now() < approval.expires_at),
             own_names: [held_name.unwrap_or(&localpart).as_str(), stored.name.as_str()],
             spelling,
+            is_new_issuer: source.issuer().is_some()
+                && matches!(claim.person.identity, Identity::Id(_))
+                && !stored.identities.subjects.is_empty()
+                && stored.identities.get(source).is_none(),
             has_left: claim.account.link.left_at.is_some(),
             is_administrator,
         };

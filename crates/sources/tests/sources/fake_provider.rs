@@ -211,7 +211,11 @@ impl FakeProvider {
         let mut state = self.state.lock();
         let subject = state.person.as_ref().unwrap()["sub"].as_str().unwrap();
         let id_token = forge(&self.key, with(self.claims(subject), json!({"nonce": query["nonce"]})));
-        let code = format!("code{}", state.codes.len());
+        let code = format!(
+            "{}-{}",
+            BASE64URL_NOPAD.encode(self.web.url.as_bytes()),
+            state.codes.len()
+        );
         let back = format!("code={code}&state={}", query["state"]);
         state.codes.insert(code, (query, id_token));
         back

@@ -6,6 +6,7 @@ use sources::Identity;
 use storage::Role;
 
 use crate::{
+    fake_provider::FakeProvider,
     fake_source::FakeSource,
     sign_on::start,
     world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, problems},
@@ -205,4 +206,22 @@ async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
         world.check("kim", "secret", Ok("kim")).await;
         assert_eq!(role(&world, "kim").await, expected, "ID {id:?}");
     }
+}
+
+#[tokio::test]
+async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
+    let (world, old) = start(&[]).await;
+    old.sign_on(&world).await.unwrap();
+    world.make_owner("juliet").await;
+
+    let new = FakeProvider::start().await;
+    world.configure(&[new.oidc(&[])]);
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "a refresh token cannot be read",
+    );
+    assert_has(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
+
+    world.sources.relink("oidc", &jid("juliet"), None).await.unwrap();
+    assert!(new.sign_on(&world).await.unwrap().has_role);
 }
