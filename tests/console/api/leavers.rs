@@ -165,6 +165,7 @@ fn restored_leaver_is_locked() -> Result<()> {
 #[test]
 fn full_restore_keeps_leavers_out() -> Result<()> {
     let fixture = Fixture::start()?;
+    promote_alice(&fixture)?;
     fixture.hearth(&["backup", "before.tar.gz"])?;
     fixture.hearth(&["account", "delete", ALICE, "--yes"])?;
     fixture.hearth(&["account", "lock", "bob@localhost"])?;
@@ -179,6 +180,12 @@ fn full_restore_keeps_leavers_out() -> Result<()> {
         let list: serde_json::Value = serde_json::from_str(&list)?;
         assert_eq!(list[0]["lock"].is_object(), is_locked, "{list}");
     }
+    let administrators = home.hearth(&["admin", "list"], "")?;
+    assert!(
+        administrators.contains("owner@localhost") && !administrators.contains(ALICE),
+        "{administrators}"
+    );
+    assert!(!home.hearth(&["token", "list"], "")?.contains("of-alice-owner"));
     Ok(())
 }
 

@@ -17,6 +17,8 @@ struct Leaver {
     until: Option<i64>,
     /// An account that was created after this time is a namesake.
     deleted_at: Option<i64>,
+    /// Whether it was deleted or dropped, and not merely locked.
+    is_gone: bool,
 }
 
 impl Lock {
@@ -33,9 +35,9 @@ impl Lock {
 impl Leavers {
     pub(crate) async fn read(db: &Db, schema: i64, now: i64) -> Result<Self, StorageError> {
         const LEAVERS: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
-             NULL FROM accounts a JOIN hosts h ON h.id = a.host_id \
+             NULL, a.left_source_at FROM accounts a JOIN hosts h ON h.id = a.host_id \
              WHERE a.left_source_at IS NOT NULL OR (a.locked = 1 AND (a.locked_until IS NULL OR a.locked_until > ?)) \
-             UNION ALL SELECT h.domain, d.localpart, NULL, d.deleted_at \
+             UNION ALL SELECT h.domain, d.localpart, NULL, d.deleted_at, d.deleted_at \
              FROM deleted_accounts d JOIN hosts h ON h.id = d.host_id \
              WHERE NOT EXISTS (SELECT 1 FROM accounts a WHERE a.host_id = d.host_id AND a.localpart = d.localpart \
              AND a.created_at <= d.deleted_at)";
@@ -46,12 +48,12 @@ impl Leavers {
         rows.iter().map(Leaver::read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Locks those of them that the backup would let in.
+    /// Locks those of them that the backup would let in. Those who are gone lose their role again.
     pub(crate) async fn lock(self, db: &Db) -> Result<(), StorageError> {
         const FIND: &str = "SELECT a.id FROM accounts a JOIN hosts h ON h.id = a.host_id \
-             WHERE h.domain = ? AND a.localpart = ? AND a.left_source_at IS NULL \
-             AND (a.locked = 0 OR a.locked_until < ?) AND a.created_at <= ?";
-        const LOCK: &str = "UPDATE accounts SET locked = 1, lock_reason = ?, locked_until = ? WHERE id = ?";
+             WHERE h.domain = ? AND a.localpart = ? AND a.left_source_at IS NULL AND a.created_at <= ?";
+        const LOCK: &str = "UPDATE accounts SET locked = 1, lock_reason = ?, locked_until = ? \
+             WHERE id = ? AND (locked = 0 OR locked_until < ?)";
         let reason = Lock::after_restore().reason;
         let mut tx = db.begin().await?;
         for Leaver {
@@ -59,16 +61,21 @@ impl Leavers {
             localpart,
             until,
             deleted_at,
+            is_gone,
         } in self.0
         {
             let end = until.unwrap_or(i64::MAX);
-            let values = args![domain.as_str(), localpart.as_str(), end, deleted_at.unwrap_or(i64::MAX)];
+            let values = args![domain.as_str(), localpart.as_str(), deleted_at.unwrap_or(i64::MAX)];
             let Some(row) = tx.row(FIND, values).await? else {
                 continue;
             };
             let account = row.account(0)?;
-            tx.execute(LOCK, args![reason.as_deref(), until, account]).await?;
-            tx.revoke(account, RevocationEvent::Locked).await?;
+            if tx.execute(LOCK, args![reason.as_deref(), until, account, end]).await? > 0 {
+                tx.revoke(account, RevocationEvent::Locked).await?;
+            }
+            if is_gone {
+                tx.revoke(account, RevocationEvent::RoleRevoked).await?;
+            }
         }
         tx.commit().await
     }
@@ -81,6 +88,7 @@ impl Leaver {
             localpart: row.text(1)?,
             until: row.maybe_int(2)?,
             deleted_at: row.maybe_int(3)?,
+            is_gone: row.maybe_int(4)?.is_some(),
         })
     }
 }
