@@ -15,6 +15,7 @@ pub mod refusals;
 pub mod s3;
 pub mod server;
 pub mod sm_client;
+pub mod smtp;
 pub mod snapshot;
 pub mod test_cluster;
 pub mod test_rooms;

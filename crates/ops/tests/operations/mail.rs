@@ -1,63 +1,14 @@
 //! Mail, with a small mail server.
 
-use std::{io, mem, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use ::mail::{Encryption, Mailer, Settings};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use ops::{OpsError, invitations::MailPasswordLink, server::TestMail};
 use storage::RecoveryChange;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    net::{TcpListener, TcpStream},
-    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
-};
+use testkit::smtp::{mail_server, text};
 use transport::PublicUrl;
 
 use crate::{Fixture, fixture, local, reader};
-
-/// Starts a mail server. Returns its port, and the mails that it takes, each with the commands before it.
-pub(super) async fn mail_server() -> (u16, UnboundedReceiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let (mails, received) = unbounded_channel();
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            // A client may close the connection at any time.
-            let _ = serve(socket, &mails).await;
-        }
-    });
-    (port, received)
-}
-
-/// Speaks SMTP with one client. Refuses mails to `nobody`.
-async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Result<()> {
-    let (reader, mut writer) = socket.split();
-    let (mut lines, mut mail, mut is_text) = (BufReader::new(reader).lines(), String::new(), false);
-    writer.write_all(b"220 ready\r\n").await?;
-    while let Some(line) = lines.next_line().await? {
-        let answer = match line.as_str() {
-            "." if is_text => {
-                is_text = false;
-                let _ = mails.send(mem::take(&mut mail));
-                "250 taken"
-            }
-            "DATA" => {
-                is_text = true;
-                "354 go on"
-            }
-            line if !is_text && line.contains("nobody@") => "550 unknown",
-            line => {
-                mail += &format!("{line}\n");
-                if is_text {
-                    continue;
-                }
-                "250 yes"
-            }
-        };
-        writer.write_all(format!("{answer}\r\n").as_bytes()).await?;
-    }
-    Ok(())
-}
 
 pub(super) fn send_to(fixture: &Fixture, port: u16) {
     fixture.mailer.configure(&Settings {
@@ -68,12 +19,6 @@ pub(super) fn send_to(fixture: &Fixture, port: u16) {
         warn: vec!["one@example.org".to_owned(), "nobody@example.org".to_owned()],
         ..Settings::default()
     });
-}
-
-/// The text of a mail.
-pub(super) fn text(mail: &str) -> String {
-    let (_, encoded) = mail.split_once("\n\n").unwrap();
-    String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).unwrap()).unwrap()
 }
 
 #[tokio::test]

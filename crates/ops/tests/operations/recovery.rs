@@ -12,13 +12,10 @@ use ops::{
     server::TestMail,
 };
 use storage::AccountId;
+use testkit::smtp::{mail_server, text};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::{
-    Fixture, fixture, local,
-    mail::{mail_server, send_to, text},
-    password,
-};
+use crate::{Fixture, fixture, local, mail::send_to, password};
 
 const HOST: &str = "one.example";
 const JID: &str = "a@one.example";

@@ -1,0 +1,67 @@
+//! A minimal SMTP server.
+
+use std::{io, mem};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
+    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+};
+
+/// Starts a mail server. Returns its port, and the mails that it takes, each with the commands before it.
+///
+/// # Panics
+/// If no port is free.
+pub async fn mail_server() -> (u16, UnboundedReceiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let port = listener.local_addr().expect("a bound socket").port();
+    let (mails, received) = unbounded_channel();
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            // A client may close the connection at any time.
+            let _ = serve(socket, &mails).await;
+        }
+    });
+    (port, received)
+}
+
+/// Speaks SMTP with one client. Refuses mails to `nobody`.
+async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Result<()> {
+    let (reader, mut writer) = socket.split();
+    let (mut lines, mut mail, mut is_text) = (BufReader::new(reader).lines(), String::new(), false);
+    writer.write_all(b"220 ready\r\n").await?;
+    while let Some(line) = lines.next_line().await? {
+        let answer = match line.as_str() {
+            "." if is_text => {
+                is_text = false;
+                let _ = mails.send(mem::take(&mut mail));
+                "250 taken"
+            }
+            "DATA" => {
+                is_text = true;
+                "354 go on"
+            }
+            line if !is_text && line.contains("nobody@") => "550 unknown",
+            line => {
+                mail += &format!("{line}\n");
+                if is_text {
+                    continue;
+                }
+                "250 yes"
+            }
+        };
+        writer.write_all(format!("{answer}\r\n").as_bytes()).await?;
+    }
+    Ok(())
+}
+
+/// Decodes the body of an email.
+///
+/// # Panics
+/// If it is not Base64-encoded UTF-8.
+#[must_use]
+pub fn text(mail: &str) -> String {
+    let (_, encoded) = mail.split_once("\n\n").expect("a body");
+    String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).expect("Base64")).expect("UTF-8")
+}
