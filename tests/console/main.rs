@@ -86,6 +86,7 @@ mod matrix;
 mod pages;
 mod pictures;
 mod published;
+mod recovery;
 mod registrations;
 mod reports;
 mod room_archives;
