@@ -33,6 +33,7 @@ pub struct AccountAccess {
     revocations: Vec<DeviceRevocation>,
 }
 
+/// With neither a client nor a resource, it applies to every device.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct DeviceRevocation {
     version: i64,
@@ -58,7 +59,8 @@ impl AccountAccess {
     pub fn is_device_revoked(&self, client: &str, resource: &str, revocations_version: i64) -> bool {
         self.revocations.iter().any(|revoked| {
             let is_same_device = revoked.resource == resource || (!client.is_empty() && revoked.client == client);
-            is_same_device && revoked.version > revocations_version
+            let is_every_device = revoked.client.is_empty() && revoked.resource.is_empty();
+            (is_same_device || is_every_device) && revoked.version > revocations_version
         })
     }
 }
@@ -105,8 +107,12 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Records that a device is logged out. The caller has locked the account.
-    pub(crate) async fn record_revocation(&mut self, account: AccountId, device: &Device) -> Result<(), StorageError> {
+    /// Records that a device is logged out; `None` for every device. The caller has locked the account.
+    pub(crate) async fn record_revocation(
+        &mut self,
+        account: AccountId,
+        device: Option<&Device>,
+    ) -> Result<(), StorageError> {
         const NTH_NEWEST: &str =
             "SELECT version FROM device_revocations WHERE account_id = ? ORDER BY version + 0 DESC LIMIT 1 OFFSET ?";
         const ADD: &str = "INSERT INTO device_revocations (account_id, version, client, resource) VALUES (?, ?, ?, ?)";
@@ -114,11 +120,9 @@ impl Transaction {
         let newest = self.row(NTH_NEWEST, args![account, 0_i64]).await?;
         let newest = newest.map_or(Ok(0), |row| row.int(0))?;
         let version = newest.max(self.version_floor()) + 1;
-        self.execute(
-            ADD,
-            args![account, version, device.client.as_str(), device.resource.as_str()],
-        )
-        .await?;
+        let client = device.map_or("", |device| device.client.as_str());
+        let resource = device.map_or("", |device| device.resource.as_str());
+        self.execute(ADD, args![account, version, client, resource]).await?;
 
         if let Some(surplus) = self.row(NTH_NEWEST, args![account, REVOCATIONS_MAX]).await? {
             self.execute(TRIM, args![account, surplus.int(0)?]).await?;

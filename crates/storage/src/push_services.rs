@@ -126,7 +126,7 @@ impl PushServices {
              SELECT a.id, ?, ?, ?, ?, ? FROM accounts a WHERE a.id = ? \
              AND a.credentials_version <= ? AND (a.locked = 0 OR a.locked_until <= ?) \
              AND NOT EXISTS (SELECT 1 FROM device_revocations r WHERE r.account_id = a.id AND r.version > ? \
-             AND (r.resource = ? OR (r.client = ? AND r.client <> '')))";
+             AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
         const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let service = key(
             StaticText("the push service's address, in bytes,"),

@@ -110,14 +110,18 @@ impl Transaction {
     ) -> Result<(), StorageError> {
         const NEXT_VERSION: &str =
             "credentials_version = CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1";
-        // Nodes check these states directly, and the password remains valid for afterwards.
-        let is_reversible = matches!(event, RevocationEvent::Locked | RevocationEvent::HostDisabled);
-        if let (Holders::Account(account), Extent::Device(device)) = (holders, extent) {
-            self.record_revocation(account, device).await?;
-        } else if !is_reversible {
-            let floor = self.version_floor();
-            self.update_grants(&holders.accounts(), NEXT_VERSION, args![floor, floor])
-                .await?;
+        match (holders, event, extent) {
+            (Holders::Account(account), _, Extent::Device(device)) => {
+                self.record_revocation(account, Some(device)).await?;
+            }
+            // The credentials stay valid for after the unlock. The record is for nodes that never see the lock itself.
+            (Holders::Account(account), RevocationEvent::Locked, _) => self.record_revocation(account, None).await?,
+            (_, RevocationEvent::HostDisabled, _) => {}
+            _ => {
+                let floor = self.version_floor();
+                self.update_grants(&holders.accounts(), NEXT_VERSION, args![floor, floor])
+                    .await?;
+            }
         }
 
         match holders {

@@ -14,6 +14,7 @@ use crate::log::append;
 
 on_every_database!(
     every_change_of_an_account_applies_to_the_next_login,
+    unlock_does_not_revive_earlier_sessions,
     nothing_is_cached_that_other_processes_may_change,
     a_session_starts_only_while_its_login_is_valid,
     a_session_learns_of_messages_that_are_not_committed_yet,
@@ -84,6 +85,22 @@ async fn every_change_of_an_account_applies_to_the_next_login(g: Fixture) {
         "{deleted:?}"
     );
     assert_eq!(now().await, None);
+}
+
+async fn unlock_does_not_revive_earlier_sessions(g: Fixture) {
+    let id = g.account("juliet").await;
+    let accounts = g.storage.accounts();
+    let before = login(&g.storage, &g, "juliet").await.unwrap();
+    accounts.set_lock(id, Some(&Lock::default())).await.unwrap();
+    accounts.set_lock(id, None).await.unwrap();
+    let after = login(&g.storage, &g, "juliet").await.unwrap();
+
+    let access = accounts.access(&[id]).await.unwrap().remove(&id).unwrap();
+    for client in ["", "phone"] {
+        assert!(access.is_device_revoked(client, "desk", before.revocations_version));
+        assert!(!access.is_device_revoked(client, "desk", after.revocations_version));
+    }
+    assert_eq!(after.credentials_version, before.credentials_version);
 }
 
 async fn nothing_is_cached_that_other_processes_may_change(g: Fixture) {
