@@ -86,6 +86,10 @@ UPDATE room_webhooks SET parent_account = (
 -- Apply the policy to administrators who have already lost their access. Hooks stay, so that the upgrade blocks no login.
 DELETE FROM invitations WHERE purpose = 'password' AND made_by NOT LIKE 'local:%'
     AND (parent_account IS NULL OR (made_by LIKE 'token %' AND parent_token IS NULL));
+DELETE FROM invitations WHERE purpose = 'password' AND parent_account IS NOT NULL AND NOT EXISTS (
+    SELECT 1 FROM administrators d WHERE d.account_id = invitations.parent_account AND (d.role = 'owner'
+    OR (d.host_id = invitations.host_id AND invitations.account_id NOT IN (SELECT o.account_id FROM administrators o)))
+);
 DELETE FROM invitations WHERE parent_account IN (
     SELECT id FROM accounts WHERE left_source_at IS NOT NULL OR (locked = 1 AND locked_until IS NULL)
 );
@@ -96,4 +100,12 @@ UPDATE room_webhooks SET is_disabled = 1 WHERE parent_account IN (
     SELECT id FROM accounts WHERE left_source_at IS NOT NULL OR (locked = 1 AND locked_until IS NULL)
 );
 DELETE FROM api_tokens WHERE account_id IN (SELECT id FROM accounts WHERE left_source_at IS NOT NULL);
-DELETE FROM administrators WHERE account_id IN (SELECT id FROM accounts WHERE left_source_at IS NOT NULL);
+-- If no other owner remains, those with a stable ID keep the role. The derived table avoids MySQL error 1093.
+DELETE FROM administrators WHERE account_id IN (SELECT id FROM accounts WHERE left_source_at IS NOT NULL) AND (
+    role <> 'owner'
+    OR account_id NOT IN (SELECT id FROM accounts WHERE source_data LIKE '%"subjects":{"%')
+    OR 0 < (SELECT remaining.owners FROM (
+        SELECT COUNT(*) AS owners FROM administrators d JOIN accounts a ON a.id = d.account_id
+        WHERE d.role = 'owner' AND a.left_source_at IS NULL
+    ) remaining)
+);
