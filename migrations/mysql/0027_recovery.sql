@@ -26,5 +26,6 @@ CREATE TABLE IF NOT EXISTS weak_passwords (
     FOREIGN KEY (account_id) REFERENCES accounts (id) ON DELETE CASCADE
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 
+-- Backfill
 -- These links were mailed to unverified vCard addresses.
 DELETE FROM invitations WHERE purpose = 'password' AND made_by = 'local:the server itself';

@@ -26,5 +26,6 @@ CREATE TABLE weak_passwords (
     FOREIGN KEY (account_id) REFERENCES accounts (id) ON DELETE CASCADE
 );
 
+-- Backfill
 -- These links were mailed to unverified vCard addresses.
 DELETE FROM invitations WHERE purpose = 'password' AND made_by = 'local:the server itself';

@@ -4,6 +4,7 @@ use storage::{
     AccountId, Creation, Credentials, GroupConfig, InvitationAdded, InvitationPurpose, Invitations, NewAccount,
     NewInvitation, RecoveryChange, RecoveryOutcome, Role, RoleChange,
 };
+use testkit::databases::Kind;
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
@@ -19,6 +20,7 @@ on_every_database!(
     a_link_for_a_new_password_is_used_once_and_for_its_account,
     a_link_for_a_new_password_ends_when_its_account_gets_a_role,
     recovery_links_need_a_confirmed_and_active_address,
+    backfills_keep_only_authorised_password_links,
 );
 
 const HOUR: i64 = 3600 * SECOND;
@@ -329,4 +331,49 @@ async fn recovery_links_need_a_confirmed_and_active_address(g: Fixture) {
 
     accounts.delete(juliet).await.unwrap();
     assert_eq!(accounts.recovery_address(juliet).await.unwrap(), None);
+}
+
+async fn backfills_keep_only_authorised_password_links(g: Fixture) {
+    const CREATORS: [(&str, bool); 6] = [
+        ("owner@capulet.example", true),
+        ("chief@capulet.example", true),
+        ("demoted@capulet.example", false),
+        ("removed@capulet.example", false),
+        ("local:root", true),
+        ("local:the server itself", false),
+    ];
+    for (name, role) in [
+        ("owner", Role::Owner),
+        ("chief", Role::Host(g.host)),
+        ("demoted", Role::ReadOnly),
+    ] {
+        let account = g.account(name).await;
+        g.storage.administrators().grant(account, role, "test").await.unwrap();
+    }
+    for (token, (creator, _)) in (1..).zip(CREATORS) {
+        let link = NewInvitation {
+            purpose: InvitationPurpose::Password,
+            account: Some(g.account(&format!("user{token}")).await),
+            made_by: creator.to_owned(),
+            ..new(&g, token)
+        };
+        add(&g, &link).await;
+    }
+
+    let dialect = match g.kind {
+        Kind::Sqlite => "sqlite",
+        Kind::Postgres => "postgres",
+        Kind::Mysql => "mysql",
+    };
+    for name in ["0026_grant_parents", "0027_recovery"] {
+        let path = format!("{}/../../migrations/{dialect}/{name}.sql", env!("CARGO_MANIFEST_DIR"));
+        let migration = std::fs::read_to_string(path).unwrap();
+        let (_, backfill) = migration.split_once("\n-- Backfill\n").unwrap();
+        g.database.execute(backfill).await.unwrap();
+    }
+
+    for (token, (creator, survives)) in (1_u8..).zip(CREATORS) {
+        let found = g.storage.invitations().find(&[token; 32]).await.unwrap();
+        assert_eq!(found.is_some(), survives, "{creator}");
+    }
 }
