@@ -3,6 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
+use storage::{Options, Storage};
+use testkit::databases::{self, Kind};
 use tests::support::process::Home;
 
 use super::{assert_has, import};
@@ -141,5 +143,20 @@ fn existing_account_with_another_password_is_not_promoted() -> anyhow::Result<()
     assert_has(&owners, &["boss@"]);
     assert!(!owners.contains("imported@") && !owners.contains("added@"), "{owners}");
     assert_eq!(dry_run["counts"]["administrators"]["left_out"], 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn changed_password_does_not_readmit_a_leaver() -> anyhow::Result<()> {
+    let database = databases::migrated(Kind::Sqlite).await?;
+    let home = Home::new()?.with("HEARTH_DATABASE__URL", database.url());
+    import_rows(&home, &[user("ann", STRONG)], &[])?;
+    database.execute("UPDATE accounts SET left_source_at = 1").await?;
+    import_rows(&home, &[user("ann", "sind Strom und Bach")], &[])?;
+
+    let storage = Storage::open(&Options::new(database.url())).await?;
+    let host = storage.hosts().find("localhost").await?.unwrap();
+    let ann = storage.accounts().find(host, "ann").await?.unwrap();
+    assert!(ann.link.left_at.is_some());
     Ok(())
 }

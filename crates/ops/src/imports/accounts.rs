@@ -284,6 +284,10 @@ impl Writer<'_> {
                 };
                 storage.accounts().relink(id, &account.link, &link, None).await?;
             }
+            // A new password would readmit a user whom the backend has dropped.
+            Part::Password { .. } if account.link.left_at.is_some() => {
+                return Err(OpsError::Refused(text!("the account cannot log in")));
+            }
             Part::Password { .. } if is_update || !account.has_keys => {
                 storage
                     .accounts()
