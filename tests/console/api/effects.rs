@@ -84,12 +84,24 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
     let both = [true, true];
     check("PUT", "/accounts/bob@localhost/password", &password, both);
     check("PUT", "/accounts/bob@localhost/lock", &short_lock, both);
-    check("PUT", "/webhooks/accounts", &webhook("account.*"), both);
+    check("PUT", "/feeds/accounts", &json!({ "types": ["account.*"] }), both);
 
     let permanent = [true, false];
     check("PUT", "/accounts/chief@localhost/password", &password, permanent);
     check("PUT", "/accounts/reader@localhost/lock", &short_lock, permanent);
-    check("PUT", "/webhooks/all", &webhook("*"), permanent);
+    check("PUT", "/feeds/all", &json!({ "types": ["*"] }), permanent);
+    check("PUT", "/webhooks/accounts", &webhook("account.*"), permanent);
+    let hook = json!({ "url": "https://app.example/", "actions": ["upload"], "on_failure": "allow" });
+    for (path, settings) in [
+        ("/hooks/files", hook),
+        ("/rules/files", json!({ "actions": ["upload"] })),
+    ] {
+        check("PUT", path, &settings, permanent);
+        check("DELETE", path, &json!({}), permanent);
+    }
+    let room = "hall@conference.localhost";
+    fixture.hearth(&["room", "create", "--owner", "alice@localhost", room])?;
+    check("PUT", &format!("/rooms/{room}/webhooks/bot"), &json!({}), permanent);
     check("PUT", "/components/gateway.localhost", &json!({}), permanent);
 
     let neither = [false, false];

@@ -121,7 +121,8 @@ pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Ef
     match effect {
         Effect::RevealsContent => settings.reveals_texts(),
         Effect::RevealsMetadata => reveals_metadata,
-        Effect::LastingAccess => settings.reveals_texts() || reveals_metadata,
+        // Only a feed is inert without a valid token.
+        Effect::LastingAccess => S::KIND != IntegrationKind::Feed || settings.reveals_texts() || reveals_metadata,
         Effect::FullControl | Effect::Outbound => true,
     }
 }

@@ -10,7 +10,7 @@ macro_rules! kind {
         $noun:literal, $settings:ident, [$($effect:ident),*];
         $(#[doc = $list_doc:tt])+ $list:ident -> $output:ident { $plural:ident: $entry:ident }
         $(#[doc = $set_doc:tt])+ $set:ident $(with $new_secret:ident)?;
-        $(#[doc = $remove_doc:tt])+ $remove:ident;
+        $(#[doc = $remove_doc:tt])+ $remove:ident $([$remove_effect:ident])?;
     ) => {
         $(#[doc = $list_doc])+
         #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -112,7 +112,7 @@ macro_rules! kind {
             const NAME: &str = concat!($noun, ".remove");
             const ROUTE: Route = Route::delete(concat!("/", $noun, "s/{name}"));
             const NEEDS: Needs = Needs::Change;
-            const EFFECTS: &[Effect] = &[];
+            const EFFECTS: &[Effect] = &[$(Effect::$remove_effect)?];
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -209,17 +209,17 @@ kind! {
     /// Add a hook and show the key for its signatures, or replace all settings of one.
     SetHook with new_secret;
     /// Remove a hook.
-    RemoveHook;
+    RemoveHook [LastingAccess];
 }
 
 kind! {
-    "rule", RuleSettings, [];
+    "rule", RuleSettings, [LastingAccess];
     /// List the rules, with their hits.
     ListRules -> RuleList { rules: Rule }
     /// Add a rule, or replace all settings of one.
     SetRule;
     /// Remove a rule.
-    RemoveRule;
+    RemoveRule [LastingAccess];
 }
 
 impl Command for ListWebhooks {

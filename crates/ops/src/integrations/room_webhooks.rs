@@ -100,7 +100,7 @@ impl Operation for AddRoomWebhook {
     const NAME: &str = "room.webhook.add";
     const ROUTE: Route = Route::put("/rooms/{room}/webhooks/{name}");
     const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[];
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = RoomWebhookAddress;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
