@@ -47,6 +47,19 @@ pub struct ConsoleLogin {
     pub used_at: Timestamp,
 }
 
+/// A login that awaits its second factor.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingConsoleLogin {
+    /// The account's id.
+    pub account: AccountId,
+    /// The localpart of its JID.
+    pub localpart: String,
+    /// The domain of its JID.
+    pub domain: String,
+    /// The version that the first factor proved. A change would have deleted the pending login.
+    pub credentials_version: i64,
+}
+
 /// Lifetime limits of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionLimits {
@@ -75,15 +88,16 @@ impl ConsoleSessions {
         Self { db, clock }
     }
 
-    /// Adds a session after a login. Also deletes expired sessions.
+    /// Adds a session after a login with this credentials version. Returns `false` if the version is outdated. Also
+    /// deletes expired sessions.
     #[crate::boxed]
     pub async fn add(
         &self,
         token_hash: &[u8],
-        account: AccountId,
+        (account, credentials_version): (AccountId, i64),
         address: &str,
         limits: SessionLimits,
-    ) -> Result<(), StorageError> {
+    ) -> Result<bool, StorageError> {
         const EXPIRED: &str = "DELETE FROM console_sessions WHERE used_at < ? OR created_at < ?";
         const ADD: &str = "INSERT INTO console_sessions (token_hash, account_id, address, created_at, used_at, verified_at) \
                            VALUES (?, ?, ?, ?, ?, ?)";
@@ -91,7 +105,9 @@ impl ConsoleSessions {
             "SELECT created_at FROM console_sessions WHERE account_id = ? ORDER BY created_at DESC LIMIT 1 OFFSET ?";
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
-        tx.lock_account(account).await?;
+        if tx.lock_credentials(account).await? != Some(credentials_version) {
+            return Ok(false);
+        }
         let used = self.clock.cutoff(limits.idle);
         let created = self.clock.cutoff(limits.absolute);
         tx.execute(EXPIRED, args![used, created]).await?;
@@ -105,19 +121,26 @@ impl ConsoleSessions {
         }
         tx.execute(ADD, args![token_hash, account, address, now, now, now])
             .await?;
-        tx.commit().await
+        tx.commit().await.map(|()| true)
     }
 
-    /// Adds a pending login: the password was correct, but the second factor is missing. Also deletes expired ones.
+    /// Adds a pending login: the password was correct, but the second factor is missing. Otherwise like [`Self::add`].
     #[crate::boxed]
-    pub async fn wait(&self, token_hash: &[u8], account: AccountId, address: &str) -> Result<(), StorageError> {
+    pub async fn wait(
+        &self,
+        token_hash: &[u8],
+        (account, credentials_version): (AccountId, i64),
+        address: &str,
+    ) -> Result<bool, StorageError> {
         const ADD: &str =
             "INSERT INTO console_pending_logins (token_hash, account_id, address, created_at) VALUES (?, ?, ?, ?)";
         const SURPLUS: &str = "SELECT created_at FROM console_pending_logins WHERE account_id = ? \
                                ORDER BY created_at DESC LIMIT 1 OFFSET ?";
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
-        tx.lock_account(account).await?;
+        if tx.lock_credentials(account).await? != Some(credentials_version) {
+            return Ok(false);
+        }
         let expired = self.clock.cutoff(Self::SECOND_FACTOR_TIMEOUT);
         tx.execute(
             "DELETE FROM console_pending_logins WHERE created_at < ?",
@@ -133,20 +156,28 @@ impl ConsoleSessions {
             .await?;
         }
         tx.execute(ADD, args![token_hash, account, address, now]).await?;
-        tx.commit().await
+        tx.commit().await.map(|()| true)
     }
 
-    /// Finds a pending login: account, localpart and domain. The account must still be an administrator.
+    /// Finds a pending login. The account must still be an administrator.
     #[crate::boxed]
-    pub async fn find_waiting(&self, token_hash: &[u8]) -> Result<Option<(AccountId, String, String)>, StorageError> {
-        const FIND: &str = "SELECT w.account_id, a.localpart, h.domain FROM console_pending_logins w \
+    pub async fn find_waiting(&self, token_hash: &[u8]) -> Result<Option<PendingConsoleLogin>, StorageError> {
+        const FIND: &str = "SELECT w.account_id, a.localpart, h.domain, a.credentials_version \
+                            FROM console_pending_logins w \
                             JOIN accounts a ON a.id = w.account_id JOIN hosts h ON h.id = a.host_id \
                             JOIN administrators d ON d.account_id = w.account_id \
                             WHERE w.token_hash = ? AND w.created_at >= ?";
         let since = self.clock.now() - Self::SECOND_FACTOR_TIMEOUT;
         let row = self.db.row(FIND, args![token_hash, since]).await?;
-        row.map(|row| Ok((row.account(0)?, row.text(1)?, row.text(2)?)))
-            .transpose()
+        row.map(|row| {
+            Ok(PendingConsoleLogin {
+                account: row.account(0)?,
+                localpart: row.text(1)?,
+                domain: row.text(2)?,
+                credentials_version: row.int(3)?,
+            })
+        })
+        .transpose()
     }
 
     /// Deletes a pending login. Returns `false` if it does not exist.

@@ -144,7 +144,7 @@ pub use cluster::{
     Takeover, TakeoverReason, Versions, server_name,
 };
 pub use compliance::{Compliance, ComplianceCopy, LegalHold};
-pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
+pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, PendingConsoleLogin, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
 pub use db::{FailoverRisk, SlowStatement};

@@ -95,7 +95,10 @@ async fn open_chat(request: PageRequest) -> Answer {
         return Err(Refusal::new(StatusCode::NOT_FOUND, why));
     }
     let ticket = if request.user.is_proven {
-        services.chat_ticket(request.actor()).await?.reveal()
+        services
+            .chat_ticket(request.actor(), &request.user.token)
+            .await?
+            .reveal()
     } else {
         String::new()
     };

@@ -9,7 +9,7 @@ use auth::{
     admission::{EntryPoint, Grant, Subject},
 };
 use protocol::{Jid, sasl::FailureCondition};
-use storage::AccountId;
+use storage::{AccountId, PendingConsoleLogin};
 use text::{Text, Translatable, text};
 
 use super::{LoginError, LoginStep, Logins, Token, recovery};
@@ -46,7 +46,7 @@ impl Logins {
         let grant = self
             .check_administrator(EntryPoint::OpenfirePassword, &parts, password, from)
             .await?;
-        let account = *grant;
+        let (account, _) = *grant;
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         let jid = Jid::from_parts(Some(&parts.0), &parts.1, None).ok();
         let role = match self.storage.administrators().role(account).await.map_err(unavailable)? {
@@ -68,8 +68,8 @@ impl Logins {
     }
 
     /// Starts a login, or asks for a code if the account has a second factor.
-    pub(super) async fn enter_or_wait(&self, grant: &Grant<AccountId>) -> Result<LoginStep, LoginError> {
-        let account = **grant;
+    pub(super) async fn enter_or_wait(&self, grant: &Grant<(AccountId, i64)>) -> Result<LoginStep, LoginError> {
+        let (account, _) = **grant;
         let from = grant.address();
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
@@ -78,8 +78,10 @@ impl Logins {
         }
         let token = Token::new();
         let sessions = self.storage.console_sessions();
-        let waits = sessions.wait(&token.hash(), account, &from.to_string()).await;
-        waits.map_err(unavailable)?;
+        let waits = sessions.wait(&token.hash(), **grant, &from.to_string()).await;
+        if !waits.map_err(unavailable)? {
+            return Err(LoginError::TooLate);
+        }
         Ok(LoginStep::Code(token))
     }
 
@@ -92,10 +94,17 @@ impl Logins {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
         let sessions = self.storage.console_sessions();
         let waiting = sessions.find_waiting(&token.hash()).await.map_err(unavailable)?;
-        let (account, local, domain) = waiting.ok_or(LoginError::TooLate)?;
+        let PendingConsoleLogin {
+            account,
+            localpart: local,
+            domain,
+            credentials_version,
+        } = waiting.ok_or(LoginError::TooLate)?;
         let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::TooLate)?;
         // `enter` reads the current lock and role, and admits the new cookie with them.
-        let grant = arrival.admit(Subject::authenticated(&jid).owner(true), account).await?;
+        let grant = arrival
+            .admit(Subject::authenticated(&jid).owner(true), (account, credentials_version))
+            .await?;
         self.check_code(account, &(local, domain), code, from).await?;
         // If two requests use the same token at once, only one succeeds.
         if sessions.remove_waiting(&token.hash()).await.map_err(unavailable)? {
@@ -133,7 +142,7 @@ impl Logins {
         let grant = self
             .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
             .await?;
-        let account = *grant;
+        let (account, _) = *grant;
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_some_and(|factor| factor.confirmed_at.is_some()) {
             self.check_code(account, &parts, code, from).await?;
@@ -145,21 +154,23 @@ impl Logins {
             .map_err(unavailable)
     }
 
-    /// Checks the password and admits the account if it has a role.
+    /// Checks the password and admits the account if it has a role. The grant has the credentials version.
     async fn check_administrator(
         &self,
         entry: EntryPoint,
         (local, domain): &(String, String),
         password: &Password,
         from: IpAddr,
-    ) -> Result<Grant<AccountId>, LoginError> {
+    ) -> Result<Grant<(AccountId, i64)>, LoginError> {
         let arrival = self.authenticator.arrive(entry, from)?;
         let proven = self
             .authenticator
             .check_password(domain, local, password.reveal(), from)
             .await;
         let account = match proven {
-            Ok(authenticated) => authenticated.account_id.zip(Some(authenticated.jid)),
+            Ok(authenticated) => authenticated
+                .account_id
+                .zip(Some((authenticated.jid, authenticated.credentials_version))),
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => {
                 let is_blocked = self.authenticator.is_address_blocked(LoginKind::Console, from);
                 let why = match failure.text {
@@ -176,16 +187,18 @@ impl Logins {
             None => None,
         };
         match (account, role) {
-            (Some((account, jid)), Some(role)) => match self.storage.administrators().needs_sign_on(account).await {
-                Ok(true) => Err(LoginError::NotNow(text!(
-                    "your role comes from single sign-on, so log in with single sign-on"
-                ))),
-                Ok(false) => {
-                    let subject = Subject::authenticated(&jid).owner(role == storage::Role::Owner);
-                    Ok(arrival.admit(subject, account).await?)
+            (Some((account, (jid, version))), Some(role)) => {
+                match self.storage.administrators().needs_sign_on(account).await {
+                    Ok(true) => Err(LoginError::NotNow(text!(
+                        "your role comes from single sign-on, so log in with single sign-on"
+                    ))),
+                    Ok(false) => {
+                        let subject = Subject::authenticated(&jid).owner(role == storage::Role::Owner);
+                        Ok(arrival.admit(subject, (account, version)).await?)
+                    }
+                    Err(error) => Err(unavailable(error)),
                 }
-                Err(error) => Err(unavailable(error)),
-            },
+            }
             _ => {
                 self.record_failed_login(local, domain, from).await;
                 Err(LoginError::Wrong)
@@ -245,15 +258,17 @@ impl Logins {
         self.failed.record_failure(from, &target, self.storage.now()).await;
     }
 
-    async fn enter(&self, grant: &Grant<AccountId>) -> Result<(Token, Actor), LoginError> {
-        let account = **grant;
+    async fn enter(&self, grant: &Grant<(AccountId, i64)>) -> Result<(Token, Actor), LoginError> {
+        let (account, _) = **grant;
         let from = grant.address();
         let token = Token::new();
         let sessions = self.storage.console_sessions();
         let added = sessions
-            .add(&token.hash(), account, &from.to_string(), self.limits())
+            .add(&token.hash(), **grant, &from.to_string(), self.limits())
             .await;
-        added.map_err(unavailable)?;
+        if !added.map_err(unavailable)? {
+            return Err(LoginError::TooLate);
+        }
         let failed = |error: OpsError| LoginError::NotNow(error.text());
         let login = self.find(&token, from, true).await.map_err(failed)?;
         let actor = login.ok_or(LoginError::Wrong)?.actor;

@@ -163,7 +163,7 @@ pub enum LoginError {
     NoRole(String),
     /// Wrong code, or one that was used before.
     WrongCode,
-    /// No login with this token waits for a code.
+    /// No login with this token waits for a code, or the password changed during the login.
     TooLate,
     /// Logins are not possible now, whatever the password. The value is the reason.
     NotNow(Text),

@@ -83,7 +83,9 @@ impl Logins {
         }
         // `find` reads the role, and refuses everybody but owners at a disabled host.
         let subject = Subject::account(&person.jid, person.account.is_locked(self.storage.now())).owner(true);
-        let grant = arrival.admit(subject, person.account.id).await?;
+        let grant = arrival
+            .admit(subject, (person.account.id, person.account.credentials_version))
+            .await?;
         let login = match &present {
             Some(token) => self
                 .find(token, from, true)

@@ -20,14 +20,19 @@ impl Services {
     /// recent proof of the password: a chat session can run an administrator's commands.
     ///
     /// # Errors
-    /// If the actor is not a person with an account, or the database fails.
+    /// If the actor is not a person with an account, their console `cookie` has been revoked, or the database fails.
     #[crate::boxed]
-    pub async fn chat_ticket(&self, actor: &Actor) -> Result<Token, OpsError> {
+    pub async fn chat_ticket(&self, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
         let Actor::Account { jid, .. } = actor else {
             return Err(actor.denied(text!("the server")));
         };
         let account = find_account(&self.storage, jid).await?;
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        // The credentials version was read first, so a concurrent revocation invalidates either it or the cookie.
+        if self.logins.list(cookie).await?.is_empty() {
+            return Err(auth::PasswordError::OutdatedLogin.into());
+        }
+
         let (ticket, expires_at) = (Token::new(), storage::later(self.now(), TICKET_LASTS));
         let (accounts, account) = (self.storage.accounts(), (account.id, account.credentials_version));
         let is_added = accounts

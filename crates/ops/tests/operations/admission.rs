@@ -12,11 +12,11 @@ use auth::{
 };
 use futures_util::future::LocalBoxFuture;
 use ops::{
-    Role,
+    Actor, Role,
     access::{CreateToken, RoleName},
     integrations::AddRoomWebhook,
     invitations::{CreateInvitation, CreatePasswordLink},
-    logins::{LoginStep, Setup},
+    logins::{LoginStep, Setup, Token},
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
     self_service::SelfService,
 };
@@ -29,8 +29,8 @@ use testkit::{
 use testkit_ops::{Parts, grant};
 
 use crate::{
-    FOR_GOOD, administrator,
-    console::{FROM, TestInstall},
+    FOR_GOOD,
+    console::{FROM, TestInstall, console_fixture},
     local, lock_of, password,
 };
 
@@ -118,6 +118,17 @@ async fn stream_resumption_requires_admission() {
     assert!(resume(Some(Barrier::Hooks)).await.contains("account-disabled"));
 }
 
+#[tokio::test]
+async fn request_that_races_with_a_revocation_gets_no_chat_ticket() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (cookie, actor) = fixture.log_in("a").await;
+    fixture.chat_ticket(&actor, &cookie).await.unwrap();
+
+    fixture.log_out_everywhere(&actor, &cookie).await.unwrap();
+    assert!(fixture.chat_ticket(&actor, &cookie).await.is_err());
+}
+
 struct World {
     server: Server,
     portal: SelfService,
@@ -171,8 +182,8 @@ impl World {
                 Box::pin(async move { matches!(portal.find(cookie, FROM).await, Ok(Some(_))) })
             }
             EntryPoint::ChatTicket => {
-                let actor = administrator(jid.as_str(), Role::ReadOnly);
-                let ticket = services.chat_ticket(&actor).await.unwrap();
+                let (cookie, actor) = self.console_login(&jid).await;
+                let ticket = services.chat_ticket(&actor, &cookie).await.unwrap();
                 Box::pin(async move { matches!(portal.redeem_ticket(&ticket, None, FROM).await, Ok(Some(_))) })
             }
             EntryPoint::ConsolePassword => {
@@ -182,9 +193,7 @@ impl World {
                 Box::pin(async move { services.logins.sign_on(&person, None, FROM).await.is_ok() })
             }
             EntryPoint::ConsoleCookie => {
-                let Ok(LoginStep::In(cookie, _)) = services.logins.log_in(jid.as_str(), &secret, OFFICE).await else {
-                    panic!("the console login failed");
-                };
+                let (cookie, _) = self.console_login(&jid).await;
                 Box::pin(async move { matches!(services.logins.find(&cookie, FROM, true).await, Ok(Some(_))) })
             }
             EntryPoint::Rest => {
@@ -236,6 +245,14 @@ impl World {
                 Box::pin(async move { services.admit_room_webhook(&token, FROM).await.is_ok() })
             }
         }
+    }
+
+    async fn console_login(&self, jid: &Jid) -> (Token, Actor) {
+        let logins = &self.portal.services().logins;
+        let Ok(LoginStep::In(cookie, actor)) = logins.log_in(jid.as_str(), &password(PASSWORD), OFFICE).await else {
+            panic!("the console login failed");
+        };
+        (cookie, actor)
     }
 
     async fn api_token(&self, jid: &Jid) -> String {

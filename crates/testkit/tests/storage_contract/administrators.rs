@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use storage::{AuditFilter, Credentials, Cutoff, NewAuditEntry, Role, RoleChange, SessionLimits};
 
-use crate::{Fixture, fixture::SECOND};
+use crate::{
+    Fixture,
+    fixture::{SECOND, login},
+};
 
 on_every_database!(
     the_last_owner_cannot_be_removed,
@@ -60,8 +63,14 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
     let (it, sessions) = (g.storage.administrators(), g.storage.console_sessions());
     it.grant(a, Role::Owner, "x").await.unwrap();
     it.grant(b, Role::Host(g.host), "x").await.unwrap();
-    sessions.add(&[1; 32], a, "127.0.0.1", LIMITS).await.unwrap();
-    sessions.add(&[2; 32], b, "::1", LIMITS).await.unwrap();
+    sessions
+        .add(&[1; 32], login(&g.storage, a).await, "127.0.0.1", LIMITS)
+        .await
+        .unwrap();
+    sessions
+        .add(&[2; 32], login(&g.storage, b).await, "::1", LIMITS)
+        .await
+        .unwrap();
     let found = sessions.find(&[2; 32], LIMITS).await.unwrap().unwrap();
     assert_eq!(
         (found.account, found.role, found.is_locked),
@@ -85,10 +94,16 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
         .await
         .unwrap();
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
-    sessions.add(&[4; 32], a, "::1", LIMITS).await.unwrap();
+    sessions
+        .add(&[4; 32], login(&g.storage, a).await, "::1", LIMITS)
+        .await
+        .unwrap();
     sessions.remove(&[4; 32]).await.unwrap();
     assert!(sessions.find(&[4; 32], LIMITS).await.unwrap().is_none());
-    sessions.add(&[5; 32], a, "::1", LIMITS).await.unwrap();
+    sessions
+        .add(&[5; 32], login(&g.storage, a).await, "::1", LIMITS)
+        .await
+        .unwrap();
     g.time.pass(LIMITS.idle);
     assert!(sessions.find(&[5; 32], LIMITS).await.unwrap().is_some());
     g.time.advance(1);
@@ -103,7 +118,10 @@ async fn the_number_of_logins_per_account_is_limited(g: Fixture) {
     g.storage.administrators().grant(a, Role::Owner, "x").await.unwrap();
     let sessions = g.storage.console_sessions();
     for number in 0..20 {
-        sessions.add(&[number; 32], a, "::1", LIMITS).await.unwrap();
+        sessions
+            .add(&[number; 32], login(&g.storage, a).await, "::1", LIMITS)
+            .await
+            .unwrap();
         g.time.advance(SECOND);
     }
     let mut open = 0;

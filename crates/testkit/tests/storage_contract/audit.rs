@@ -11,7 +11,7 @@ use storage::{
 
 use crate::{
     Fixture,
-    fixture::{SECOND, credentials},
+    fixture::{SECOND, credentials, login},
 };
 
 on_every_database!(
@@ -104,9 +104,11 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
         s.second_factors().confirm(juliet, b"secret", 5, &[[1; 32]]),
         s.second_factors().replace_recovery(juliet, &[[2; 32], [3; 32]]),
         s.second_factors().remove(juliet),
-        s.console_sessions().add(b"one", juliet, "127.0.0.1", LIMITS),
+        s.console_sessions()
+            .add(b"one", login(s, juliet).await, "127.0.0.1", LIMITS),
         s.console_sessions().remove(b"one"),
-        s.console_sessions().add(b"two", juliet, "127.0.0.1", LIMITS),
+        s.console_sessions()
+            .add(b"two", login(s, juliet).await, "127.0.0.1", LIMITS),
         s.console_sessions().remove_all(juliet),
         s.properties().set(&SCOPE, "a.b", "1", "root", Audit::Plain),
         s.properties().unset(&SCOPE, "a.b", "root", Audit::Plain),

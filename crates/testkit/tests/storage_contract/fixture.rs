@@ -123,3 +123,9 @@ pub(crate) fn credentials(seed: u8) -> Credentials {
         sha256: Some(keys(32)),
     }
 }
+
+/// An account with its current credentials version, as a successful password check returns them.
+pub(crate) async fn login(storage: &Storage, account: AccountId) -> (AccountId, i64) {
+    let stored = storage.accounts().get(account).await.unwrap().unwrap();
+    (account, stored.credentials_version)
+}

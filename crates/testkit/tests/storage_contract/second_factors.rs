@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use storage::{Role, SecondFactors, SessionLimits};
 
-use crate::{Fixture, fixture::SECOND};
+use crate::{
+    Fixture,
+    fixture::{SECOND, login},
+};
 
 on_every_database!(
     a_secret_is_used_only_after_its_confirmation,
@@ -100,23 +103,32 @@ async fn a_login_waiting_for_a_code_is_no_login(g: Fixture) {
     let (it, sessions) = (g.storage.administrators(), g.storage.console_sessions());
     it.grant(a, Role::Owner, "x").await.unwrap();
     it.grant(b, Role::ReadOnly, "x").await.unwrap();
-    sessions.wait(&[1; 32], b, "127.0.0.1").await.unwrap();
+    sessions
+        .wait(&[1; 32], login(&g.storage, b).await, "127.0.0.1")
+        .await
+        .unwrap();
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
-    let (account, local, _) = sessions.find_waiting(&[1; 32]).await.unwrap().unwrap();
-    assert_eq!((account, local.as_str()), (b, "b"));
+    let pending = sessions.find_waiting(&[1; 32]).await.unwrap().unwrap();
+    assert_eq!((pending.account, pending.localpart.as_str()), (b, "b"));
     g.time.advance(301 * SECOND);
     assert!(
         sessions.find_waiting(&[1; 32]).await.unwrap().is_none(),
         "a pending login expires after five minutes"
     );
-    sessions.wait(&[2; 32], b, "127.0.0.1").await.unwrap();
+    sessions
+        .wait(&[2; 32], login(&g.storage, b).await, "127.0.0.1")
+        .await
+        .unwrap();
     it.revoke(b).await.unwrap();
     it.grant(b, Role::Owner, "x").await.unwrap();
     assert!(
         sessions.find_waiting(&[2; 32]).await.unwrap().is_none(),
         "the pending login ended with the role"
     );
-    sessions.wait(&[3; 32], a, "127.0.0.1").await.unwrap();
+    sessions
+        .wait(&[3; 32], login(&g.storage, a).await, "127.0.0.1")
+        .await
+        .unwrap();
     assert!(sessions.remove_waiting(&[3; 32]).await.unwrap());
     assert!(!sessions.remove_waiting(&[3; 32]).await.unwrap());
 }
@@ -125,8 +137,14 @@ async fn a_password_confirmation_applies_to_one_login(g: Fixture) {
     let a = g.account("a").await;
     g.storage.administrators().grant(a, Role::Owner, "x").await.unwrap();
     let sessions = g.storage.console_sessions();
-    sessions.add(&[1; 32], a, "192.0.2.1", LIMITS).await.unwrap();
-    sessions.add(&[2; 32], a, "192.0.2.2", LIMITS).await.unwrap();
+    sessions
+        .add(&[1; 32], login(&g.storage, a).await, "192.0.2.1", LIMITS)
+        .await
+        .unwrap();
+    sessions
+        .add(&[2; 32], login(&g.storage, a).await, "192.0.2.2", LIMITS)
+        .await
+        .unwrap();
     let proven = async |token: u8| sessions.find(&[token; 32], LIMITS).await.unwrap().unwrap().proven_at;
     let begun = proven(1).await;
     g.time.advance(60 * SECOND);
@@ -147,11 +165,23 @@ async fn a_password_change_ends_all_logins(g: Fixture) {
     for account in [a, b] {
         it.grant(account, Role::Owner, "x").await.unwrap();
     }
-    sessions.add(&[1; 32], a, "192.0.2.1", LIMITS).await.unwrap();
-    sessions.add(&[2; 32], b, "192.0.2.1", LIMITS).await.unwrap();
-    sessions.wait(&[3; 32], a, "192.0.2.1").await.unwrap();
+    sessions
+        .add(&[1; 32], login(&g.storage, a).await, "192.0.2.1", LIMITS)
+        .await
+        .unwrap();
+    sessions
+        .add(&[2; 32], login(&g.storage, b).await, "192.0.2.1", LIMITS)
+        .await
+        .unwrap();
+    sessions
+        .wait(&[3; 32], login(&g.storage, a).await, "192.0.2.1")
+        .await
+        .unwrap();
     let credentials = storage::Credentials::default();
+    let in_flight = login(&g.storage, a).await;
     g.storage.accounts().change_credentials(a, &credentials).await.unwrap();
+    assert!(!sessions.add(&[1; 32], in_flight, "192.0.2.1", LIMITS).await.unwrap());
+    assert!(!sessions.wait(&[3; 32], in_flight, "192.0.2.1").await.unwrap());
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
     assert!(sessions.find_waiting(&[3; 32]).await.unwrap().is_none());
     assert!(sessions.find(&[2; 32], LIMITS).await.unwrap().is_some());
