@@ -236,6 +236,12 @@ fn openfire_secret_administers_only_its_host() -> Result<()> {
     assert_eq!(send("swordfish", "PUT", "users/owner", &password), 403);
     assert_eq!(send("swordfish", "POST", "system/properties", &limit), 403);
 
+    // An owner cannot plant a key that would survive their removal.
+    let mut owner = fixture.logged_in("owner");
+    let refused = owner.post("/", "/properties/openfire_api.secret", &[("value", "planted")]);
+    assert!(refused.body.contains("would outlive your role"), "{}", refused.body);
+    assert_eq!(send("planted", "PUT", "users/bob", &password), 401);
+
     // An API token works in place of the secret, with its own role and limits.
     let token = fixture.hearth(&[
         "token",

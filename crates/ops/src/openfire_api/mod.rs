@@ -38,6 +38,9 @@ use crate::{
 /// Name of the caller in the audit log. No API token can have it.
 const CALLER: &str = "Openfire API";
 
+/// Name of the property with the secret key.
+pub(crate) const SECRET_PROPERTY: &str = "openfire_api.secret";
+
 /// Settings of the REST paths of Openfire.
 #[derive(Debug, Clone, Properties)]
 #[effects(LastingAccess, FullControl)]

@@ -4,7 +4,7 @@ use setting::Definition;
 use sources::redact_urls;
 use storage::{Audit, NewValue, Scope};
 
-use crate::{operation::prelude::*, rooms::require_no_service_at};
+use crate::{openfire_api, operation::prelude::*, rooms::require_no_service_at};
 
 /// Authorises changes and stores all of them or none. A change without a value resets its property.
 ///
@@ -74,10 +74,19 @@ async fn authorize(
             )));
         }
     }
-    definition
-        .effects
-        .iter()
-        .try_for_each(|effect| cx.actor.authorize(*effect))
+    for &effect in definition.effects {
+        cx.actor.authorize(effect)?;
+    }
+
+    // The key has no parent whose revocation could end it. An import only carries over the existing one.
+    let is_by_server = cx.is_nested || matches!(cx.actor, Actor::Local { .. });
+    if change.name == openfire_api::SECRET_PROPERTY && change.value.is_some() && !is_by_server {
+        return Err(OpsError::Refused(text!(
+            "{name} would outlive your role: give the program an API token instead, or set it on the command line",
+            name = change.name
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a change of address while a secret for the old address remains. `changes` is the whole request.
