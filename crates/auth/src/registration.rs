@@ -18,7 +18,10 @@ use storage::{
 };
 use text::{Text, Translatable, text};
 
-use crate::{Authenticator, PasswordError, Refusal, admission::on_behalf_of};
+use crate::{
+    Authenticator, PasswordError, Refusal,
+    admission::{Denial, EntryPoint, Grant, Subject, on_behalf_of},
+};
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
     name: "registration_accounts",
@@ -148,6 +151,15 @@ pub enum RegistrationError {
 }
 
 impl Authenticator {
+    /// Admits a client that registers in-band (XEP-0077, XEP-0445).
+    ///
+    /// # Errors
+    /// If its address is blocked or not allowed, or the host is disabled.
+    pub async fn admit_applicant<'a>(&self, applicant: Applicant<'a>) -> Result<Grant<Applicant<'a>>, Denial> {
+        let arrival = self.arrive(EntryPoint::XmppRegistration, applicant.address)?;
+        arrival.admit(Subject::host(applicant.jid.domain()), applicant).await
+    }
+
     /// Checks a registration, and only then derives its keys, which takes thousands of times longer. It stores nothing,
     /// so it can be cancelled.
     ///
@@ -155,8 +167,9 @@ impl Authenticator {
     /// If the registration is refused.
     pub async fn prepare_registration<'a>(
         &self,
-        applicant: Applicant<'a>,
+        grant: Grant<Applicant<'a>>,
     ) -> Result<PreparedRegistration<'a>, RegistrationError> {
+        let applicant = *grant;
         let (settings, now) = (self.settings(), self.inner.clock.now());
         let rules = &settings.registration;
         let source = within_login_timeout(self.origin_of(applicant)).await?;

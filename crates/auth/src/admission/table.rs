@@ -23,6 +23,8 @@ listed! {
     EntryPoint {
         /// SASL with any mechanism on any transport. Resource binding and stream resumption both need its grant.
         Xmpp,
+        /// In-band registration (XEP-0077), with or without an invitation (XEP-0445).
+        XmppRegistration,
         /// Password login or password confirmation at the account portal.
         PortalPassword,
         /// SSO at the account portal or the web chat.
@@ -49,6 +51,8 @@ listed! {
         Invitation,
         /// A password reset link.
         PasswordLink,
+        /// The page that confirms a recovery address. Submitting it also passes [`Self::PortalPassword`].
+        RecoveryLink,
         /// The setup token of a new server.
         Setup,
         /// The secret URL of a room webhook.
@@ -86,13 +90,14 @@ impl EntryPoint {
     /// - XMPP needs no address budget: `c2s` bounds pending logins and serves addresses in turn.
     /// - Cookies, tokens and most links cannot be guessed, so they keep working from a blocked address.
     /// - Hooks are called when somebody logs in, not for each request with a cookie or token.
-    /// - Links open no session, so people can set up their account from any network.
+    /// - Invitations and password links open no session, so people can set up their account from any network.
     pub(super) fn has(self, barrier: Barrier) -> bool {
         const X: bool = true;
         const O: bool = false;
         #[rustfmt::skip]
         let [budget, lockout, users, admins, openfire, lock, host, rules, hooks] = match self {
             Self::Xmpp             => [O, X, X, O, O, X, X, X, X],
+            Self::XmppRegistration => [O, X, X, O, O, O, X, O, O],
             Self::PortalPassword   => [X, X, X, O, O, X, X, X, X],
             Self::PortalSso        => [X, O, X, O, O, X, X, X, X],
             Self::PortalCookie     => [X, O, X, O, O, X, X, X, O],
@@ -106,6 +111,7 @@ impl EntryPoint {
             Self::OpenfireToken    => [X, O, O, X, X, X, O, X, O],
             Self::Invitation       => [X, X, O, O, O, O, X, O, O],
             Self::PasswordLink     => [X, O, O, O, O, X, X, O, O],
+            Self::RecoveryLink     => [X, O, X, O, O, X, X, X, O],
             Self::Setup            => [X, O, O, X, O, O, O, O, O],
             Self::RoomWebhook      => [X, O, O, O, O, O, X, O, O],
         };
@@ -133,8 +139,8 @@ impl EntryPoint {
     /// The counter for failed logins, and the name that hooks receive as `entry_point`.
     pub(super) fn kind_and_name(self) -> (LoginKind, &'static str) {
         match self {
-            Self::Xmpp => (LoginKind::Xmpp, "xmpp"),
-            Self::PortalPassword | Self::PortalSso | Self::PortalCookie | Self::ChatTicket => {
+            Self::Xmpp | Self::XmppRegistration => (LoginKind::Xmpp, "xmpp"),
+            Self::PortalPassword | Self::PortalSso | Self::PortalCookie | Self::ChatTicket | Self::RecoveryLink => {
                 (LoginKind::Xmpp, "portal")
             }
             Self::Invitation | Self::PasswordLink => (LoginKind::Xmpp, "link"),

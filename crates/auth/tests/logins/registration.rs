@@ -27,7 +27,8 @@ impl World {
             address: address(from),
             invitation: hash.zip(invitation.as_ref()),
         };
-        let prepared = self.authenticator.prepare_registration(applicant).await?;
+        let grant = self.authenticator.admit_applicant(applicant).await.unwrap();
+        let prepared = self.authenticator.prepare_registration(grant).await?;
         prepared.complete().await
     }
 
@@ -107,7 +108,8 @@ async fn a_registration_over_the_limit_is_refused_before_its_password_is_hashed(
         address: address("192.0.2.1"),
         invitation: None,
     };
-    let refused = world.authenticator.prepare_registration(applicant).await.err();
+    let grant = world.authenticator.admit_applicant(applicant).await.unwrap();
+    let refused = world.authenticator.prepare_registration(grant).await.err();
     assert!(
         matches!(refused, Some(RegistrationError::TooMany(_))),
         "and it does not learn that the name is taken: {refused:?}"

@@ -137,9 +137,13 @@ impl Negotiation {
             address: self.peer.address.ip(),
             invitation: invited.as_ref().map(|it| (&it.token_hash, &it.invitation)),
         };
+        let grant = match Box::pin(authenticator.admit_applicant(applicant)).await {
+            Ok(grant) => grant,
+            Err(denial) => return Ok(Err(StanzaError::with_text(Condition::NotAllowed, denial.to_string()))),
+        };
         // No keys are derived for a client that has gone.
         let prepared = tokio::select! {
-            prepared = Box::pin(authenticator.prepare_registration(applicant)) => prepared,
+            prepared = Box::pin(authenticator.prepare_registration(grant)) => prepared,
             () = self.connection().closed() => return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into()),
         };
         let registered = match Box::pin(async { prepared?.complete().await }).await {

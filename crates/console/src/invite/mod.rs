@@ -143,8 +143,11 @@ async fn logo(State(pages): State<InvitePages>, Path(domain): Path<String>) -> R
 }
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
+    let Some(client) = request_checks::client(&request) else {
+        return error_page::bare(StatusCode::FORBIDDEN, t("The address of this client is unknown."));
+    };
     let visitor = Visitor::of(&request);
-    match pages.self_service.services().invitations.open(&token).await {
+    match pages.self_service.services().invitations.open(&token, client).await {
         Ok(invitation) => {
             pages
                 .show(&invitation, &visitor, &Fields::default(), Wrong::default())
@@ -179,7 +182,7 @@ impl InvitePages {
     /// Does what the form asks for.
     async fn accept(&self, token: &str, form: &Fields, client: IpAddr, visitor: &Visitor) -> Response {
         let invitations = &self.self_service.services().invitations;
-        let invitation = match invitations.open(token).await {
+        let invitation = match invitations.open(token, client).await {
             Ok(invitation) => invitation,
             Err(error) => return self.refusal(visitor, &error),
         };

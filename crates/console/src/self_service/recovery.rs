@@ -27,7 +27,7 @@ pub(super) async fn confirm(visit: Visit) -> Answer {
 
 async fn respond(visit: &Visit, is_submitted: bool) -> Answer {
     let token = visit.fields.raw("token");
-    let pending = visit.ops().pending_reset_address(token).await?;
+    let pending = visit.ops().pending_reset_address(token, visit.client).await?;
     let mut error: Option<OpsError> = None;
     if is_submitted {
         let password = visit.password("present");

@@ -71,9 +71,11 @@ impl Invitations {
     /// Finds a valid invitation by the token in its link.
     ///
     /// # Errors
-    /// If there is none, or the database fails.
+    /// If there is none, the address has too many pending requests, or the database fails.
     #[crate::boxed]
-    pub async fn open(&self, token: &str) -> Result<OpenInvitation, OpsError> {
+    pub async fn open(&self, token: &str, from: IpAddr) -> Result<OpenInvitation, OpsError> {
+        // The link's purpose is not known yet, and a password link must open from a blocked address.
+        let _arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.found(token).await?;
         Ok(self.with_links(invitation, &token))
     }
@@ -128,7 +130,7 @@ impl Invitations {
         if invitation.purpose != InvitationPurpose::Account {
             return Err(OpsError::NoInvitation);
         }
-        let grant = arrival.admit(Subject::host(&invitation.domain), token.hash()).await?;
+        let token_hash = token.hash();
         let is_unprintable = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
         if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
             return Err(OpsError::Field(text!(
@@ -143,9 +145,10 @@ impl Invitations {
             jid: &jid,
             password: password.reveal(),
             address: from,
-            invitation: Some((&*grant, &invitation)),
+            invitation: Some((&token_hash, &invitation)),
         };
-        let prepared = self.authenticator.prepare_registration(applicant).await;
+        let grant = arrival.admit(Subject::host(&invitation.domain), applicant).await?;
+        let prepared = self.authenticator.prepare_registration(grant).await;
         let registered = prepared.map_err(refusal)?.complete().await.map_err(refusal)?;
         self.welcome(registered.account, &jid, full_name, &invitation).await;
         Ok((jid.to_string(), registered.is_waiting))

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use auth::admission::{EntryPoint, Grant, Subject};
 use limits::{Bound, Limit, Rate, Unit};
 use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
 
@@ -107,12 +108,14 @@ impl SelfService {
     /// Looks up a confirmation link without consuming it, because mail scanners open links.
     ///
     /// # Errors
-    /// If the link is unknown, used or expired.
+    /// If the link is unknown, used or expired, or the client is not admitted.
     #[crate::boxed]
-    pub async fn pending_reset_address(&self, token: &str) -> Result<RecoveryConfirmation, OpsError> {
-        let hash = confirmation_hash(token)?;
-        let pending = self.services.storage.accounts().recovery_confirmation(&hash).await?;
-        pending.ok_or_else(invalid_link)
+    pub async fn pending_reset_address(
+        &self,
+        token: &str,
+        from: IpAddr,
+    ) -> Result<Grant<RecoveryConfirmation>, OpsError> {
+        Ok(self.admit_confirmation(token, from).await?.1)
     }
 
     /// Consumes a confirmation link, which makes its address the account's recovery address.
@@ -121,13 +124,7 @@ impl SelfService {
     /// If the link is unknown, used or expired, the password is wrong, or the account cannot use recovery.
     #[crate::boxed]
     pub async fn confirm_reset_address(&self, token: &str, password: &Password, from: IpAddr) -> Result<(), OpsError> {
-        let pending = self.pending_reset_address(token).await?;
-        let (jid, _) = account_address(&pending.jid)?;
-        let account = find_account(&self.services.storage, &jid)
-            .await?
-            .ok_or_else(invalid_link)?;
-        let found = FoundAccount { jid, account };
-
+        let (found, _) = self.admit_confirmation(token, from).await?;
         let (_, version) = *self.confirm(&found, password, from).await?;
         self.require_recovery(&found).await?;
         let hash = confirmation_hash(token)?;
@@ -135,6 +132,24 @@ impl SelfService {
             .await?;
         tracing::info!(account = %found.jid, address = %from, "a user confirmed a recovery address");
         Ok(())
+    }
+
+    async fn admit_confirmation(
+        &self,
+        token: &str,
+        from: IpAddr,
+    ) -> Result<(FoundAccount, Grant<RecoveryConfirmation>), OpsError> {
+        let arrival = self.services.authenticator.arrive(EntryPoint::RecoveryLink, from)?;
+        let storage = &self.services.storage;
+        let hash = confirmation_hash(token)?;
+        let pending = storage.accounts().recovery_confirmation(&hash).await?;
+        let pending = pending.ok_or_else(invalid_link)?;
+        let (jid, _) = account_address(&pending.jid)?;
+        let account = find_account(storage, &jid).await?.ok_or_else(invalid_link)?;
+
+        let subject = Subject::account(&jid, account.is_locked(storage.now()));
+        let grant = arrival.admit(subject, pending).await?;
+        Ok((FoundAccount { jid, account }, grant))
     }
 
     async fn require_recovery(&self, found: &FoundAccount) -> Result<(), OpsError> {

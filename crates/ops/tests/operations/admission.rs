@@ -10,6 +10,7 @@ use auth::{
     LoginAttempt, LoginKind, Refusal, Screening,
     admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
 };
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::LocalBoxFuture;
 use ops::{
     Actor, Role,
@@ -21,7 +22,8 @@ use ops::{
     self_service::SelfService,
 };
 use protocol::{Jid, ns, sasl::payload::encode};
-use storage::RoomConfig;
+use sha2::{Digest as _, Sha256};
+use storage::{Account, RecoveryChange, RoomConfig};
 use testkit::{
     client::{Connect, authenticate},
     server::{HOST, PASSWORD, Server},
@@ -42,16 +44,21 @@ const CLIENTS: [IpAddr; 2] = [FROM, IpAddr::V4(Ipv4Addr::LOCALHOST)];
 fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
     use EntryPoint::*;
 
-    let is_user = matches!(entry, Xmpp | PortalPassword | PortalSso | PortalCookie | ChatTicket);
+    let is_user = matches!(
+        entry,
+        Xmpp | XmppRegistration | PortalPassword | PortalSso | PortalCookie | ChatTicket | RecoveryLink
+    );
     let (acts_as_account, is_guessable) = match entry {
         Xmpp | PortalPassword | ConsolePassword | OpenfirePassword => (true, true),
-        PortalSso | PortalCookie | ChatTicket | ConsoleSso | ConsoleCookie | Rest | OpenfireToken => (true, false),
+        PortalSso | PortalCookie | ChatTicket | ConsoleSso | ConsoleCookie | Rest | OpenfireToken | RecoveryLink => {
+            (true, false)
+        }
         // An invitation lets its holder guess which names are taken.
-        OpenfireSecret | Invitation => (false, true),
+        OpenfireSecret | Invitation | XmppRegistration => (false, true),
         PasswordLink | Setup | RoomWebhook => (false, false),
     };
     match barrier {
-        Barrier::AddressBudget => entry != Xmpp,
+        Barrier::AddressBudget => !matches!(entry, Xmpp | XmppRegistration),
         Barrier::Lockout => is_guessable,
         Barrier::UserNetworks => is_user,
         Barrier::AdminNetworks => !is_user && !matches!(entry, Invitation | PasswordLink | RoomWebhook),
@@ -59,7 +66,13 @@ fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
         Barrier::AccountLock => acts_as_account || entry == PasswordLink,
         Barrier::DisabledHost => !matches!(entry, Rest | OpenfireSecret | OpenfireToken | Setup),
         Barrier::Rules => acts_as_account,
-        Barrier::Hooks => acts_as_account && !matches!(entry, PortalCookie | ConsoleCookie | Rest | OpenfireToken),
+        Barrier::Hooks => {
+            acts_as_account
+                && !matches!(
+                    entry,
+                    PortalCookie | ConsoleCookie | Rest | OpenfireToken | RecoveryLink
+                )
+        }
     }
 }
 
@@ -129,6 +142,29 @@ async fn request_that_races_with_a_revocation_gets_no_chat_ticket() {
     assert!(fixture.chat_ticket(&actor, &cookie).await.is_err());
 }
 
+#[tokio::test]
+async fn password_link_is_charged_and_does_not_bypass_login_rules() {
+    let world = World::start().await;
+    let services = world.portal.services();
+    let jid = world.account().await.to_string();
+    let secret = password(PASSWORD);
+    assert!(world.portal.hand_over(&jid, &secret, FROM).await.unwrap().is_some());
+    let request = CreatePasswordLink {
+        jid: jid.clone(),
+        days: None,
+    };
+    let token = last_segment(&services.call(&local(), request).await.unwrap().page);
+
+    let pending = world.raise(Barrier::AddressBudget, &[]).await;
+    services.invitations.open(&token, OFFICE).await.unwrap();
+    assert!(services.invitations.open(&token, FROM).await.is_err());
+    drop(pending);
+
+    world.raise(Barrier::Rules, &[]).await;
+    services.invitations.set_password(&token, &secret, FROM).await.unwrap();
+    assert!(world.portal.hand_over(&jid, &secret, FROM).await.is_err());
+}
+
 struct World {
     server: Server,
     portal: SelfService,
@@ -173,6 +209,7 @@ impl World {
                 let (wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
                 answer.is("features", ns::STREAM) && authenticate(wire, &jid, PASSWORD).await.is_ok()
             }),
+            EntryPoint::XmppRegistration => Box::pin(self.register_in_band(self.invitation().await, name)),
             EntryPoint::PortalPassword => {
                 Box::pin(async move { portal.log_in(HOST, &name, &secret, FROM).await.is_ok() })
             }
@@ -227,6 +264,10 @@ impl World {
                 let token = last_segment(&services.call(&local(), request).await.unwrap().page);
                 Box::pin(async move { services.invitations.set_password(&token, &secret, FROM).await.is_ok() })
             }
+            EntryPoint::RecoveryLink => {
+                let token = self.recovery_link(&person.account).await;
+                Box::pin(async move { portal.pending_reset_address(&token, FROM).await.is_ok() })
+            }
             EntryPoint::Setup => {
                 let setup = Setup::new(services.clone(), Arc::new(TestInstall { database_by: None }), None);
                 Box::pin(async move { setup.admit(setup.token(), FROM).await.is_ok() })
@@ -273,6 +314,43 @@ impl World {
             ..CreateInvitation::default()
         };
         last_segment(&self.portal.services().call(&local(), request).await.unwrap().page)
+    }
+
+    /// Stores a confirmation directly, because administrators cannot request one.
+    async fn recovery_link(&self, account: &Account) -> String {
+        let token = Sha256::digest(&account.localpart);
+        let hash = Sha256::new_with_prefix("recovery address")
+            .chain_update(&token[..])
+            .finalize();
+        let request = RecoveryChange::Request {
+            address: "reader@home.example",
+            token_hash: &hash[..],
+            expires_at: storage::later(self.server.router.storage().now(), storage::days(1)),
+        };
+        let accounts = self.server.router.storage().accounts();
+        accounts
+            .change_recovery_address(account.id, account.credentials_version, &request)
+            .await
+            .unwrap();
+        URL_SAFE_NO_PAD.encode(token)
+    }
+
+    async fn register_in_band(&self, token: String, name: String) -> bool {
+        let (mut wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+        if !answer.is("features", ns::STREAM) {
+            return false;
+        }
+        let form = format!("<username>invited-{name}</username><password>{PASSWORD}</password>");
+        for payload in [
+            format!("<preauth xmlns='{}' token='{token}'/>", ns::PRE_AUTH),
+            format!("<query xmlns='{}'>{form}</query>", ns::REGISTER),
+        ] {
+            wire.send(format!("<iq type='set' id='r'>{payload}</iq>")).await;
+            if wire.element().await.get("type") != Some("result") {
+                return false;
+            }
+        }
+        true
     }
 
     async fn call_openfire(&self, authentication: Authentication, header: String) -> bool {

@@ -89,7 +89,7 @@ async fn an_invited_person_registers_once_and_gets_a_contact_and_groups() {
         ..new()
     };
     let token = world.token(&invitation).await;
-    let open = world.invitations.open(&token).await.unwrap();
+    let open = world.invitations.open(&token, FROM).await.unwrap();
     assert_eq!(open.info.account.as_deref(), Some("a@one.example"));
     let uri = open.uri.unwrap();
     assert_eq!(uri, format!("xmpp:a@one.example?roster;preauth={token};ibr=y"));
@@ -256,7 +256,7 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
         .call(&chief, RevokeInvitation { id: links.id.clone() })
         .await
         .unwrap();
-    let opened = world.invitations.open(&token(&links.page)).await;
+    let opened = world.invitations.open(&token(&links.page), FROM).await;
     assert!(matches!(opened, Err(OpsError::NoInvitation)), "{opened:?}");
 }
 

@@ -153,7 +153,10 @@ async fn confirmation_needs_the_password_and_works_once() {
     let superseded = portal.request(THIEF, "secret").await;
     let token = portal.request(HOME, "secret").await;
     assert!(portal.confirm(&superseded, "secret").await.is_err());
-    assert_eq!(portal.users.pending_reset_address(&token).await.unwrap().address, HOME);
+    assert_eq!(
+        portal.users.pending_reset_address(&token, FROM).await.unwrap().address,
+        HOME
+    );
     assert!(portal.confirm(&token, "guess").await.is_err());
     portal.confirm(&token, "secret").await.unwrap();
     assert!(portal.confirm(&token, "secret").await.is_err());
@@ -248,7 +251,10 @@ async fn thiefs_address_and_links_stop_working() {
             }
         }
         assert!(portal.reset(&link).await.is_err(), "{event:?}");
-        assert!(portal.users.pending_reset_address(&pending).await.is_err(), "{event:?}");
+        assert!(
+            portal.users.pending_reset_address(&pending, FROM).await.is_err(),
+            "{event:?}"
+        );
         assert_eq!(portal.forget_password().await, None, "{event:?}");
     }
 }
