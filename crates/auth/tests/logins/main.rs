@@ -1,6 +1,7 @@
 //! Login tests: every mechanism, with correct and hostile clients, against a real in-memory database.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod admission;
 mod authzid;
 mod enumeration;
 mod guessing;

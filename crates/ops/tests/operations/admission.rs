@@ -23,7 +23,7 @@ use ops::{
 };
 use protocol::{Jid, ns, sasl::payload::encode};
 use sha2::{Digest as _, Sha256};
-use storage::{Account, RecoveryChange, RoomConfig};
+use storage::{Account, Clock as _, RecoveryChange, RoomConfig, SystemClock};
 use testkit::{
     client::{Connect, authenticate},
     server::{HOST, PASSWORD, Server},
@@ -106,29 +106,69 @@ async fn every_entry_point_enforces_exactly_its_barriers() {
 }
 
 #[tokio::test]
-async fn stream_resumption_requires_admission() {
-    let world = World::start().await;
-    let resume = async |barrier: Option<Barrier>| {
+async fn stream_resumption_enforces_the_barriers_of_a_login() {
+    let mut wrong = Vec::new();
+    for &barrier in Barrier::ALL {
+        let world = World::start().await;
         let jid = world.account().await;
-        let mut client = world.server.client(&jid, "phone").await;
-        client.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
-        let enabled = client.receive(|it| it.name == "enabled").await;
-        let id = enabled.get("id").unwrap();
-        if let Some(barrier) = barrier {
-            world.raise(barrier, &[]).await;
+        let mut probes = Vec::new();
+        for is_inline in [false, true] {
+            let control = world.prepare_resumption(&jid, "control", is_inline).await;
+            if !control.await {
+                wrong.push(format!("inline = {is_inline} × {barrier:?}: the control was refused"));
+            }
+            probes.push((is_inline, world.prepare_resumption(&jid, "probe", is_inline).await));
         }
 
-        let (mut wire, _) = Connect::DirectTls(world.server.direct_tls).open(HOST).await;
-        let response = encode(format!("\0{}\0{PASSWORD}", jid.local().unwrap()).as_bytes());
-        wire.send(format!(
-            "<authenticate xmlns='urn:xmpp:sasl:2' mechanism='PLAIN'><initial-response>{response}</initial-response>\
-             <resume xmlns='urn:xmpp:sm:3' h='0' previd='{id}'/></authenticate>"
-        ))
-        .await;
-        wire.element().await.to_xml()
-    };
-    assert!(resume(None).await.contains("<resumed"));
-    assert!(resume(Some(Barrier::Hooks)).await.contains("account-disabled"));
+        let _pending = world.raise(barrier, &[jid]).await;
+        // The account has logged in from this address, which exempts it from the lockout.
+        let is_refused = barrier != Barrier::Lockout && must_refuse(EntryPoint::Xmpp, barrier);
+        for (is_inline, probe) in probes {
+            if probe.await == is_refused {
+                wrong.push(format!("inline = {is_inline} × {barrier:?}: resumed = {is_refused}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The limits are the counts of 0.1.0, with `BEGIN` and `COMMIT`. The cluster tests count those of XMPP logins.
+#[tokio::test]
+async fn http_logins_need_no_additional_sql_statements() {
+    for (entry, limit) in [
+        (EntryPoint::ConsolePassword, 15),
+        (EntryPoint::PortalPassword, 6),
+        (EntryPoint::Rest, 2),
+    ] {
+        // Unlike a server, this fixture has no jobs that poll the database.
+        let fixture = console_fixture().await;
+        let jid = "a@one.example";
+        fixture.grant(jid, Role::Owner).await;
+        let portal = SelfService::new(Arc::new(fixture.base.services.clone()), Arc::default());
+        let request = token_request(&jid.parse().unwrap());
+        let token = fixture.call(&local(), request).await.unwrap().token;
+
+        let diagnostics = fixture.storage.diagnostics();
+        diagnostics.set_slow_millis(0);
+        let start = SystemClock.now();
+        match entry {
+            EntryPoint::ConsolePassword => _ = fixture.log_in(jid).await,
+            EntryPoint::PortalPassword => {
+                _ = portal
+                    .log_in("one.example", "a", &password("secret"), FROM)
+                    .await
+                    .unwrap();
+            }
+            _ => _ = fixture.token_actor(&token, FROM).await.unwrap(),
+        }
+
+        // The log writer stores login times in batches, in the background.
+        let is_batched = |sql: &str| sql.contains("message log") || sql.contains("UPDATE accounts");
+        let mut statements = diagnostics.run().await.slow;
+        statements.retain(|it| it.last_at >= start && !is_batched(it.statement));
+        let count: u64 = statements.iter().map(|it| it.count).sum();
+        assert!((1..=limit).contains(&count), "{entry:?}: {statements:#?}");
+    }
 }
 
 #[tokio::test]
@@ -198,11 +238,15 @@ impl World {
         let host = self.server.router.hosts().id(HOST).unwrap();
         let name = jid.local().unwrap().to_owned();
         let secret = password(PASSWORD);
-        let person = SignedOn {
-            account: services.storage.accounts().find(host, &name).await.unwrap().unwrap(),
-            jid: jid.clone(),
-            has_role: true,
-            proven_at: None,
+        // The SSO callback reads the account in the request that presents it.
+        let sign_on = move |jid: Jid| async move {
+            let account = services.storage.accounts().find(host, jid.local().unwrap()).await;
+            SignedOn {
+                account: account.unwrap().unwrap(),
+                jid,
+                has_role: true,
+                proven_at: None,
+            }
         };
         match entry {
             EntryPoint::Xmpp => Box::pin(async move {
@@ -213,7 +257,9 @@ impl World {
             EntryPoint::PortalPassword => {
                 Box::pin(async move { portal.log_in(HOST, &name, &secret, FROM).await.is_ok() })
             }
-            EntryPoint::PortalSso => Box::pin(async move { portal.sign_on("oidc", &person, FROM).await.is_ok() }),
+            EntryPoint::PortalSso => {
+                Box::pin(async move { portal.sign_on("oidc", &sign_on(jid).await, FROM).await.is_ok() })
+            }
             EntryPoint::PortalCookie => {
                 let cookie = portal.log_in(HOST, &name, &secret, OFFICE).await.unwrap();
                 Box::pin(async move { matches!(portal.find(cookie, FROM).await, Ok(Some(_))) })
@@ -227,7 +273,7 @@ impl World {
                 Box::pin(async move { services.logins.log_in(jid.as_str(), &secret, FROM).await.is_ok() })
             }
             EntryPoint::ConsoleSso => {
-                Box::pin(async move { services.logins.sign_on(&person, None, FROM).await.is_ok() })
+                Box::pin(async move { services.logins.sign_on(&sign_on(jid).await, None, FROM).await.is_ok() })
             }
             EntryPoint::ConsoleCookie => {
                 let (cookie, _) = self.console_login(&jid).await;
@@ -265,7 +311,7 @@ impl World {
                 Box::pin(async move { services.invitations.set_password(&token, &secret, FROM).await.is_ok() })
             }
             EntryPoint::RecoveryLink => {
-                let token = self.recovery_link(&person.account).await;
+                let token = self.recovery_link(&sign_on(jid).await.account).await;
                 Box::pin(async move { portal.pending_reset_address(&token, FROM).await.is_ok() })
             }
             EntryPoint::Setup => {
@@ -288,6 +334,45 @@ impl World {
         }
     }
 
+    /// Opens a resumable session. The returned future resumes it, inside SASL2 (XEP-0198 §9) or after classic SASL.
+    async fn prepare_resumption(&self, jid: &Jid, name: &str, is_inline: bool) -> LocalBoxFuture<'_, bool> {
+        let mut client = self.server.client(jid, &format!("{name}-{is_inline}")).await;
+        client.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
+        let enabled = client.receive(|it| it.name == "enabled").await;
+        let resume = format!(
+            "<resume xmlns='urn:xmpp:sm:3' h='0' previd='{}'/>",
+            enabled.get("id").unwrap()
+        );
+        let response = encode(format!("\0{}\0{PASSWORD}", jid.local().unwrap()).as_bytes());
+
+        Box::pin(async move {
+            let _connected = client;
+            let (mut wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+            if !answer.is("features", ns::STREAM) {
+                return false;
+            }
+            if is_inline {
+                let children = format!("<initial-response>{response}</initial-response>{resume}");
+                wire.send(format!(
+                    "<authenticate xmlns='{}' mechanism='PLAIN'>{children}</authenticate>",
+                    ns::SASL2
+                ))
+                .await;
+            } else {
+                wire.send(format!(
+                    "<auth xmlns='{}' mechanism='PLAIN'>{response}</auth>",
+                    ns::SASL
+                ))
+                .await;
+                if wire.element().await.is("success", ns::SASL) {
+                    wire.open(HOST).await;
+                }
+                wire.send(resume).await;
+            }
+            wire.element().await.to_xml().contains("<resumed")
+        })
+    }
+
     async fn console_login(&self, jid: &Jid) -> (Token, Actor) {
         let logins = &self.portal.services().logins;
         let Ok(LoginStep::In(cookie, actor)) = logins.log_in(jid.as_str(), &password(PASSWORD), OFFICE).await else {
@@ -297,14 +382,7 @@ impl World {
     }
 
     async fn api_token(&self, jid: &Jid) -> String {
-        let request = CreateToken {
-            name: jid.local().unwrap().to_owned(),
-            role: Some(RoleName::ReadOnly),
-            host: None,
-            scopes: Vec::new(),
-            expires_at: None,
-            owner: Some(jid.to_string()),
-        };
+        let request = token_request(jid);
         self.portal.services().call(&local(), request).await.unwrap().token
     }
 
@@ -409,6 +487,17 @@ impl World {
         }
         authenticator.set_allowed_networks(networks);
         pending
+    }
+}
+
+fn token_request(jid: &Jid) -> CreateToken {
+    CreateToken {
+        name: jid.local().unwrap().to_owned(),
+        role: Some(RoleName::ReadOnly),
+        host: None,
+        scopes: Vec::new(),
+        expires_at: None,
+        owner: Some(jid.to_string()),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use ::sources::{AccountSource, Answer, Person, SourceError};
-use auth::{ConnectionInfo, LoginKind, Step};
+use ::sources::{AccountSource, Answer, Attempt, Person, SourceError};
+use auth::{Applicant, ConnectionInfo, LoginKind, Step, admission::EntryPoint};
 use futures_util::future::join_all;
 use ops::{
-    Role,
+    Role, Services,
     access::ListLockouts,
+    logins::{Setup, Token},
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
     self_service::SelfService,
 };
@@ -18,20 +19,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{cluster::FakeCluster, fixture, local, password};
+use crate::{cluster::FakeCluster, console::TestInstall, fixture, local, password};
 
 const HOST: &str = "one.example";
 const ATTACKER: [u8; 4] = [203, 0, 113, 66];
-
-#[derive(Clone, Copy)]
-enum Via {
-    Xmpp,
-    Portal,
-    Console,
-    Openfire,
-    Rest,
-    Link,
-}
+/// More than the address budget admits.
+const ATTACKS_PER_ENTRY_POINT: usize = 150;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flood_from_one_address_does_not_block_local_accounts() {
@@ -60,10 +53,10 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     }
     let portal = Arc::new(SelfService::new(Arc::new(fixture.services.clone()), Arc::default()));
     let users = [
-        (Via::Xmpp, "juliet"),
-        (Via::Portal, "juliet"),
-        (Via::Console, "boss"),
-        (Via::Openfire, "boss"),
+        (EntryPoint::Xmpp, "juliet"),
+        (EntryPoint::PortalPassword, "juliet"),
+        (EntryPoint::ConsolePassword, "boss"),
+        (EntryPoint::OpenfirePassword, "boss"),
     ];
     for (via, name) in users {
         assert!(
@@ -73,16 +66,7 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     }
 
     let mut flood = JoinSet::new();
-    for via in [
-        Via::Xmpp,
-        Via::Portal,
-        Via::Console,
-        Via::Openfire,
-        Via::Rest,
-        Via::Link,
-    ]
-    .repeat(225)
-    {
+    for via in EntryPoint::ALL.repeat(ATTACKS_PER_ENTRY_POINT) {
         let portal = Arc::clone(&portal);
         flood.spawn(async move {
             while !log_in(&portal, via, "nobody", "guess", ATTACKER.into()).await {
@@ -112,11 +96,16 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     assert!(flood.try_join_next().is_none(), "no guess succeeds");
 }
 
-async fn log_in(portal: &SelfService, via: Via, name: &str, secret: &str, from: IpAddr) -> bool {
+async fn log_in(portal: &SelfService, via: EntryPoint, name: &str, secret: &str, from: IpAddr) -> bool {
     let services = portal.services();
     let typed = password(secret);
+    let invitations = &services.invitations;
+    // Well-formed, so that each costs a lookup.
+    let token = "A".repeat(43);
+    let link = "0".repeat(32);
+    let cookie = Token::read(&token).unwrap();
     match via {
-        Via::Xmpp => {
+        EntryPoint::Xmpp => {
             let connection = ConnectionInfo {
                 host: HOST.to_owned(),
                 encrypted: true,
@@ -136,34 +125,66 @@ async fn log_in(portal: &SelfService, via: Via, name: &str, secret: &str, from: 
                 .await;
             matches!(step, Step::Success(_))
         }
-        Via::Portal => portal.log_in(HOST, name, &typed, from).await.is_ok(),
-        Via::Console => services
+        EntryPoint::PortalPassword => portal.log_in(HOST, name, &typed, from).await.is_ok(),
+        EntryPoint::ConsolePassword => services
             .logins
             .log_in(&format!("{name}@{HOST}"), &typed, from)
             .await
             .is_ok(),
-        Via::Openfire => {
-            let settings = OpenfireApiSettings {
-                authentication: Authentication::Basic,
+        EntryPoint::XmppRegistration => register(services, secret, from).await,
+        EntryPoint::PortalSso | EntryPoint::ConsoleSso => {
+            let attempt = Attempt {
                 host: HOST.to_owned(),
-                ..OpenfireApiSettings::default()
+                source: "oidc".to_owned(),
+                redirect_uri: String::new(),
+                secret: secret.to_owned(),
             };
-            let header = format!("Basic {}", encode(format!("{name}:{secret}").as_bytes()));
-            services
-                .openfire_caller(&settings, Proof::Header(&header), from)
-                .await
-                .is_ok()
+            services.finish_sign_on(&attempt, "code=guess", from).await.is_ok()
         }
-        Via::Rest => services
-            .token_actor(&format!("hearth_{}", "A".repeat(43)), from)
-            .await
-            .is_ok(),
-        Via::Link => services
-            .invitations
-            .register(&"0".repeat(32), name, "", &typed, from)
-            .await
-            .is_ok(),
+        EntryPoint::PortalCookie => matches!(portal.find(cookie, from).await, Ok(Some(_))),
+        EntryPoint::ChatTicket => matches!(portal.redeem_ticket(&cookie, None, from).await, Ok(Some(_))),
+        EntryPoint::ConsoleCookie => matches!(services.logins.find(&cookie, from, true).await, Ok(Some(_))),
+        EntryPoint::Rest => services.token_actor(&format!("hearth_{token}"), from).await.is_ok(),
+        EntryPoint::OpenfirePassword => {
+            let header = format!("Basic {}", encode(format!("{name}:{secret}").as_bytes()));
+            call_openfire(services, Proof::Header(&header), from).await
+        }
+        EntryPoint::OpenfireSecret => call_openfire(services, Proof::Secret(secret), from).await,
+        EntryPoint::OpenfireToken => call_openfire(services, Proof::Header(&format!("hearth_{token}")), from).await,
+        EntryPoint::Invitation => invitations.register(&link, name, "", &typed, from).await.is_ok(),
+        EntryPoint::PasswordLink => invitations.set_password(&link, &typed, from).await.is_ok(),
+        EntryPoint::RecoveryLink => portal.confirm_reset_address(&token, &typed, from).await.is_ok(),
+        EntryPoint::Setup => {
+            let setup = Setup::new(services.clone(), Arc::new(TestInstall { database_by: None }), None);
+            setup.admit(secret, from).await.is_ok()
+        }
+        EntryPoint::RoomWebhook => services.admit_room_webhook(&token, from).await.is_ok(),
     }
+}
+
+/// Tries to register a name that is taken.
+async fn register(services: &Services, secret: &str, from: IpAddr) -> bool {
+    let applicant = Applicant {
+        host: services.storage.hosts().find(HOST).await.unwrap().unwrap(),
+        jid: &"juliet@one.example".parse().unwrap(),
+        password: secret,
+        address: from,
+        invitation: None,
+    };
+    let Ok(grant) = services.authenticator.admit_applicant(applicant).await else {
+        return false;
+    };
+    services.authenticator.prepare_registration(grant).await.is_ok()
+}
+
+async fn call_openfire(services: &Services, proof: Proof<'_>, from: IpAddr) -> bool {
+    let settings = OpenfireApiSettings {
+        authentication: Authentication::Basic,
+        secret: "key".to_owned(),
+        host: HOST.to_owned(),
+        ..OpenfireApiSettings::default()
+    };
+    services.openfire_caller(&settings, proof, from).await.is_ok()
 }
 
 /// Knows only `juliet`, and takes 200 ms per request.
