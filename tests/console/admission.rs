@@ -56,6 +56,12 @@ fn only_login_rules_of_owners_apply_to_the_api() -> Result<()> {
     owner.send("PUT", "/rules/office", &remote, &rule).is(200);
     owner.send("GET", "/server", &remote, "").is(403);
 
+    // The proxy is on loopback, but its clients cannot claim that exemption.
+    let spoofed = [("X-Forwarded-For", "127.0.0.1, 192.0.2.7")];
+    owner.send("GET", "/server", &spoofed, "").is(403);
+    let conflicting = [remote[0], ("Forwarded", "for=127.0.0.1")];
+    owner.send("GET", "/server", &conflicting, "").is(403);
+
     fixture.hearth(&["rule", "remove", "office"])?;
     owner.send("GET", "/server", &remote, "").is(200);
     Ok(())
