@@ -88,6 +88,31 @@ async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() 
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_token_invalidation_keeps_the_account_usable_during_an_outage() -> Result<()> {
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let mut fleet = Fleet::prepare_on(&database.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo"])?;
+    fleet.enable(1)?;
+    fleet.wait_members(1, TIMEOUT).await?;
+    let address = fleet.address(1)?;
+    let token = tokens::request(address, "romeo").await?;
+    tokio::time::sleep(POLL_TIME).await;
+    tokens::go_online(address, "romeo", &token).await?.leave().await?;
+    block_in_place(|| database.pause())?;
+    let _laptop = fleet.go_online_with_retries(1, "romeo").await?;
+    let _control = tokens::go_online(address, "romeo", &token).await?;
+
+    ensure!(testkit::tokens::invalidate(address, "romeo", &token).await.is_err());
+    Person::log_in(address, "romeo", "tablet")
+        .await
+        .context("login on another device")?;
+
+    block_in_place(|| database.resume())?;
+    fleet.finish()
+}
+
 async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Server) -> Result<()>) -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let mut fleet = Fleet::prepare_on(&database.url(), 4)?;

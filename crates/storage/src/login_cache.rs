@@ -249,6 +249,13 @@ impl LoginCache {
         work: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
         let Some(state) = &self.state else { return work.await };
+        // During an outage the cache serves all logins, so a change that cannot even start must not evict anything.
+        if let Some(db) = &self.shared
+            && db.is_away()
+        {
+            db.row("SELECT 1", args![]).await?;
+        }
+
         let mut change = Change::begin(state, account);
         if let Some(db) = &self.shared {
             // A change that is committed late is noticed like those of other processes.

@@ -48,6 +48,16 @@ pub async fn log_in(address: SocketAddr, name: &str, token: &str) -> Result<(Jid
     Ok((jid.own_text().parse()?, wire))
 }
 
+/// Logs in with a token and invalidates it (XEP-0484 §3.6).
+///
+/// # Errors
+/// If the login fails.
+pub async fn invalidate(address: SocketAddr, name: &str, token: &str) -> Result<()> {
+    let request = format!("<fast xmlns='{}' invalidate='true'/>", ns::FAST);
+    let initial = hashed_token::initiator(name, token, &[]);
+    authenticate(address, MECHANISM, &initial, &request).await.map(drop)
+}
+
 async fn authenticate(address: SocketAddr, mechanism: &str, initial: &[u8], requests: &str) -> Result<(Wire, Element)> {
     let mut wire = Wire::tls(address, DOMAIN).await?;
     wire.open(DOMAIN).await;
