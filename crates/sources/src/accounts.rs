@@ -69,7 +69,14 @@ impl Sources {
             self.require_identity(source, jid, None, person).await?;
             let host = self.host_id(jid.domain()).await?;
             let mut created = self.create(source, host, &[(jid, person)]).await?;
-            refusal = created.pop().and_then(Result::err);
+            match created.pop().transpose() {
+                Ok(Some(id)) => {
+                    let stored = self.storage.accounts().get(id).await?;
+                    account = stored.map(Existing::from).filter(|account| account.belongs_to(source));
+                }
+                Ok(None) => {}
+                Err(why) => refusal = Some(why),
+            }
         }
         for _ in 0..ATTEMPTS {
             if let Some(account) = &account

@@ -226,8 +226,15 @@ impl Accounts {
 /// Locks the names of a host, so that only one transaction at a time can create accounts there: the database itself does
 /// not detect look-alike names as duplicates.
 pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(), StorageError> {
-    const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
-    tx.row(LOCK_HOST, args![host.get()]).await?;
+    const LOCK_HOST: Sql = Sql::locking(
+        "SELECT (SELECT a.id FROM accounts a WHERE a.host_id = ? AND a.skeleton IS NULL LIMIT 1) FROM hosts WHERE id = ?",
+    );
+    let row = tx.row(LOCK_HOST, args![host.get(), host.get()]).await?;
+    let without_skeleton = row.map(|row| row.maybe_int(0)).transpose()?.flatten();
+    if without_skeleton.is_none() {
+        return Ok(());
+    }
+
     // Servers of an older version create accounts without a skeleton. Right after an upgrade there may be more than
     // this call handles.
     add_missing_skeletons(tx, host).await.map(|_| ())
