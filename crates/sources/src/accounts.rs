@@ -323,11 +323,14 @@ impl Sources {
             ..account.link.clone()
         };
 
-        // The last owner must be able to return, for example after a refresh token has expired. Without a stable ID,
-        // a successor with the same name would inherit the role.
+        // The last owner must be able to return. So must an SSO user, because an expired refresh token looks like a
+        // dismissal (RFC 6749 §5.2); `follow_role` handles roles from claims. Without a stable ID, a successor with
+        // the same name would inherit the role.
         let has_stable_id = matches!(Remembered::of(&link).identities.get(source), Some(Identity::Id(_)));
         let accounts = self.storage.accounts();
-        let is_stored = if has_stable_id && self.storage.administrators().is_last_owner(account.id).await? {
+        let is_sso = source.provider().is_some();
+        let keeps_role = has_stable_id && (is_sso || self.storage.administrators().is_last_owner(account.id).await?);
+        let is_stored = if keeps_role {
             accounts.relink_keeping_role(account.id, &account.link, &link).await?
         } else {
             accounts.relink(account.id, &account.link, &link, None).await?

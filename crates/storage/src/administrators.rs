@@ -114,7 +114,7 @@ impl Administrators {
     /// Returns `true` if this account is the only owner.
     #[crate::boxed]
     pub async fn is_last_owner(&self, account: AccountId) -> Result<bool, StorageError> {
-        let rows = self.db.rows(OWNERS, args![]).await?;
+        let rows = self.db.rows(OWNERS, args![account]).await?;
         is_only(&rows, account)
     }
 
@@ -123,7 +123,7 @@ impl Administrators {
     #[crate::boxed]
     pub async fn grant(&self, account: AccountId, role: Role, by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
-        if role != Role::Owner && is_only(&tx.rows(OWNERS, args![]).await?, account)? {
+        if role != Role::Owner && is_only(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
         self.put(tx, account, role, by).await
@@ -158,7 +158,7 @@ impl Administrators {
         successor: Option<AccountId>,
     ) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
-        if is_only(&tx.rows(OWNERS, args![]).await?, account)? {
+        if is_only(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
         if tx.role_of(account).await?.is_none() {
@@ -231,7 +231,9 @@ impl Administrators {
 }
 
 pub(crate) const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
-const OWNERS: &str = "SELECT account_id FROM administrators WHERE role = 'owner' LIMIT 2";
+/// Other owners do not count while their backend has dropped them, because they may never return.
+const OWNERS: &str = "SELECT d.account_id FROM administrators d JOIN accounts a ON a.id = d.account_id \
+                      WHERE d.role = 'owner' AND (a.left_source_at IS NULL OR a.id = ?) LIMIT 2";
 
 /// Returns `true` if the rows contain only this account.
 fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {

@@ -113,8 +113,9 @@ impl Hosts {
     pub async fn begin_deletion(&self, domain: &str) -> Result<HostChange<HostId>, StorageError> {
         const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'administrators'";
         const OWNER: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
-                             WHERE a.role = 'owner' AND c.host_id <> ? LIMIT 1";
-        const ANY_OWNER: &str = "SELECT account_id FROM administrators WHERE role = 'owner' LIMIT 1";
+                             WHERE a.role = 'owner' AND c.host_id <> ? AND c.left_source_at IS NULL LIMIT 1";
+        const OWN_OWNER: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
+                                 WHERE a.role = 'owner' AND c.host_id = ? LIMIT 1";
         const TOKENS: &str = "DELETE FROM api_tokens WHERE host_id = ?";
         const ADMINISTRATORS: &str = "SELECT account_id FROM administrators WHERE host_id = ?";
         let mut tx = self.begin().await?;
@@ -125,7 +126,7 @@ impl Hosts {
         if !has_other_enabled_host(&mut tx, host).await? {
             return Ok(HostChange::LastHost);
         }
-        let has_owner = tx.row(ANY_OWNER, args![]).await?.is_some();
+        let has_owner = tx.row(OWN_OWNER, args![host.get()]).await?.is_some();
         if has_owner && tx.row(OWNER, args![host.get()]).await?.is_none() {
             return Ok(HostChange::LastOwner);
         }

@@ -209,6 +209,25 @@ async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
 }
 
 #[tokio::test]
+async fn expired_refresh_token_suspends_a_manually_granted_role() {
+    let (world, provider) = start(&[]).await;
+    provider.sign_on(&world).await.unwrap();
+    world.make_owner("juliet").await;
+    world.make_owner("romeo").await;
+    let romeo = world.account("romeo").await.id;
+    let administrators = world.storage.administrators();
+    assert!(!administrators.is_last_owner(romeo).await.unwrap());
+
+    provider.state.lock().refresh = Some(100);
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+    assert!(administrators.is_last_owner(romeo).await.unwrap());
+
+    assert!(provider.sign_on(&world).await.unwrap().has_role);
+    assert_eq!(role(&world, "juliet").await, Some(Role::Owner));
+}
+
+#[tokio::test]
 async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
     let (world, old) = start(&[]).await;
     old.sign_on(&world).await.unwrap();

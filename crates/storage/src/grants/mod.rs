@@ -75,7 +75,7 @@ described! {
         BackendEntryChanged = "Entry changed in a directory that does not record password changes",
         BackendChanged = "Account moved to another backend",
         BackendRemoved = "Backend removed",
-        DroppedByBackend = "User removed or disabled in the backend (the last owner keeps the role if the backend has stable IDs)",
+        DroppedByBackend = "User removed or disabled in the backend (with stable IDs, the last owner's role and an SSO user's manually granted role remain)",
         IdentityReplaced = "Account relinked to a new backend identity of the same person",
         SignOnEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
