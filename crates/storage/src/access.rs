@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use crate::db::{AT_ONCE, Transaction, Value, args, many, padded};
-use crate::{AccountId, Accounts, Device, Lock, StorageError};
+use crate::{AccountId, Accounts, Changed, Device, HostId, Lock, StorageError};
 
 /// Number of device revocations kept per account; several times the number of devices it can have.
 const REVOCATIONS_MAX: i64 = 256;
@@ -128,5 +128,15 @@ impl Transaction {
             self.execute(TRIM, args![account, surplus.int(0)?]).await?;
         }
         Ok(())
+    }
+
+    /// Ends the existing sessions of every account on a host. Their credentials stay valid.
+    pub(crate) async fn record_host_revocation(&mut self, host: HostId) -> Result<(), StorageError> {
+        const ADD: &str = "INSERT INTO device_revocations (account_id, version, client, resource) \
+             SELECT a.id, CASE WHEN MAX(r.version) > ? THEN MAX(r.version) ELSE ? END + 1, '', '' \
+             FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.host_id = ? GROUP BY a.id";
+        let floor = self.version_floor();
+        self.execute(ADD, args![floor, floor, host.get()]).await?;
+        self.journal(Changed::Everything).await
     }
 }

@@ -34,6 +34,13 @@ impl Hosts {
     /// Disables or enables a host. Its data stays. All nodes are notified in the same way as of a changed property.
     #[crate::boxed]
     pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
+        self.logins
+            .changing(None, self.store_disabled(domain, is_disabled))
+            .await
+    }
+
+    async fn store_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
+        const DISABLED: &str = "SELECT id FROM hosts WHERE id = ? AND disabled_at IS NOT NULL";
         const SET: &str = "UPDATE hosts SET disabled_at = ? WHERE id = ?";
         let mut tx = self.begin().await?;
         let Some(host) = find(&mut tx, domain).await? else {
@@ -41,6 +48,10 @@ impl Hosts {
         };
         if is_disabled && !has_other_enabled_host(&mut tx, host).await? {
             return Ok(HostChange::LastHost);
+        }
+        // A paused node may never see the host disabled. Recording this only now lets the others close with `host-gone`.
+        if !is_disabled && tx.row(DISABLED, args![host.get()]).await?.is_some() {
+            tx.record_host_revocation(host).await?;
         }
         let at = is_disabled.then(|| self.clock.now_micros());
         tx.execute(SET, args![at, host.get()]).await?;

@@ -15,6 +15,7 @@ use crate::log::append;
 on_every_database!(
     every_change_of_an_account_applies_to_the_next_login,
     unlock_does_not_revive_earlier_sessions,
+    enabling_a_host_does_not_revive_earlier_sessions,
     nothing_is_cached_that_other_processes_may_change,
     a_session_starts_only_while_its_login_is_valid,
     a_session_learns_of_messages_that_are_not_committed_yet,
@@ -101,6 +102,29 @@ async fn unlock_does_not_revive_earlier_sessions(g: Fixture) {
         assert!(!access.is_device_revoked(client, "desk", after.revocations_version));
     }
     assert_eq!(after.credentials_version, before.credentials_version);
+}
+
+async fn enabling_a_host_does_not_revive_earlier_sessions(g: Fixture) {
+    let id = g.account("juliet").await;
+    let storage = with_cache(&g).await;
+    let hosts = storage.hosts();
+    hosts.add("montague.example").await.unwrap();
+
+    for was_disabled in [false, true, true] {
+        let before = login(&storage, &g, "juliet").await.unwrap();
+        for is_disabled in [was_disabled, false] {
+            let change = hosts.set_disabled("capulet.example", is_disabled).await.unwrap();
+            assert_eq!(change, HostChange::Done(()));
+        }
+        let after = login(&storage, &g, "juliet").await.unwrap();
+
+        let access = storage.accounts().access(&[id]).await.unwrap().remove(&id).unwrap();
+        assert_eq!(
+            access.is_device_revoked("", "desk", before.revocations_version),
+            was_disabled
+        );
+        assert!(!access.is_device_revoked("", "desk", after.revocations_version));
+    }
 }
 
 async fn nothing_is_cached_that_other_processes_may_change(g: Fixture) {
