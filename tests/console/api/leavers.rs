@@ -82,7 +82,7 @@ fn webhook_stops_when_its_creator_is_deleted() -> Result<()> {
             || fixture
                 .hearth(&["webhook", "list", "--json"])
                 .unwrap()
-                .contains("disabled")
+                .contains("disabled because")
     })?;
     assert!(!has_leaked());
     Ok(())

@@ -381,6 +381,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
         None => t("up to date").to_owned(),
     };
     let lines = [
+        disabled_notice(state),
         is_paused.then(|| t("paused").to_owned()),
         Some(first),
         state
@@ -389,7 +390,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
         (state.failures > 0).then(|| t1("Failures: {0}", state.failures)),
         last_failure(state),
     ];
-    let severity = match state.has_lost_events || state.failures > 0 {
+    let severity = match state.is_disabled || state.has_lost_events || state.failures > 0 {
         true => "bad",
         false if is_paused || delay.is_some() => "warn",
         false => "good",
@@ -403,15 +404,26 @@ fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<St
         .failed_at
         .is_some_and(|at| format::secs_between(at, Timestamp::now()) < 300);
     let lines = [
+        disabled_notice(state),
         is_paused.then(|| t("paused").to_owned()),
         Some(t1("Requests: {0}", state.hits)),
         Some(t1("Failures: {0}", state.failures)),
         last_failure(state),
     ];
-    (
-        if is_failing || is_paused { "warn" } else { "good" },
-        lines.into_iter().flatten().collect(),
-    )
+    let severity = if state.is_disabled {
+        "bad"
+    } else if is_failing || is_paused {
+        "warn"
+    } else {
+        "good"
+    };
+    (severity, lines.into_iter().flatten().collect())
+}
+
+fn disabled_notice(state: &IntegrationState) -> Option<String> {
+    state
+        .is_disabled
+        .then(|| t("Disabled because its creator’s access has ended. Save it to enable it again.").to_owned())
 }
 
 fn last_failure(state: &IntegrationState) -> Option<String> {

@@ -27,6 +27,8 @@ pub struct IntegrationState {
     pub failed_at: Option<Timestamp>,
     /// Reason of the last failure.
     pub failure: Option<String>,
+    /// Whether it is disabled because its creator's access has ended. Saving it enables it again.
+    pub is_disabled: bool,
 }
 
 /// A webhook, a feed, a hook or a rule was saved.
@@ -96,6 +98,7 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
         failures: stored.failures,
         failed_at,
         failure,
+        is_disabled: stored.is_disabled,
     })
 }
 

@@ -229,7 +229,13 @@ impl Command for ListWebhooks {
                 &it.settings,
                 it.state.failure.as_deref().filter(|_| it.state.failures > 0),
             );
-            let cause = if settings.paused { Some("paused") } else { failure };
+            let cause = if it.state.is_disabled {
+                Some("disabled")
+            } else if settings.paused {
+                Some("paused")
+            } else {
+                failure
+            };
             let state = cause.map_or_else(|| delay(&it.state), |cause| format!("{}; {cause}", delay(&it.state)));
             [
                 it.name.clone(),
@@ -263,6 +269,7 @@ impl Command for ListHooks {
             "ADDRESS",
             "CASES",
             "PAUSED",
+            "DISABLED",
             "ASKED",
             "FAILED",
             "LAST FAILURE",
@@ -284,6 +291,7 @@ impl Command for ListHooks {
                     settings.url.clone(),
                     cases(&settings.conditions),
                     yes_or_no(settings.paused),
+                    yes_or_no(state.is_disabled),
                     state.hits.to_string(),
                     state.failures.to_string(),
                     or_dash(failure.map(|(at, why)| format!("{}: {why}", time_text(at)))),
