@@ -198,7 +198,7 @@ pub struct RevokeRole {
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Owner who takes over its invitations, webhooks and hooks.
-    #[arg(long, value_name = "OWNER", conflicts_with = "end")]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with = "end")]
     pub transfer_to: Option<String>,
     /// Revoke its invitations, and disable its webhooks and hooks.
     #[serde(default)]
