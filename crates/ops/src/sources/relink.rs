@@ -75,6 +75,11 @@ impl Operation for RelinkSource {
 
 impl Command for RelinkSource {
     fn print(&self, count: &u64) -> Printout {
-        format!("accounts approved for linking: {count}; SSO and token users must log in within 7 days").into()
+        let skipped = if self.all && !self.include_leavers {
+            "\nany users marked as having left were skipped: relink them with --account, or add --include-leavers"
+        } else {
+            ""
+        };
+        format!("accounts approved for linking: {count}; SSO and token users must log in within 7 days{skipped}").into()
     }
 }
