@@ -195,7 +195,9 @@ impl Translatable for LoginFailure {
             Self::NotApproved => text!("the account is waiting for approval"),
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this address"),
-            Self::NotInSource => text!("the account no longer exists in its source"),
+            Self::NotInSource => {
+                text!("the account no longer exists in its source, or needs relinking: see `hearth source show`")
+            }
             Self::DisabledInSource => text!("the account is disabled at its source"),
             Self::SourceUnavailable => text!("the source of accounts did not answer"),
             Self::BadToken => text!("the token of the issuer is not valid"),
