@@ -98,7 +98,7 @@ pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> 
         names.push("…".to_owned());
     }
     Err(OpsError::Refused(text!(
-        "{account} has set up {list}: choose whether to transfer (--transfer-to) or end (--end) them",
+        "{account} has set up {list}: transfer or end them (CLI: --transfer-to or --end; REST: transfer_to or end)",
         list = names.join(", ")
     )))
 }
