@@ -374,6 +374,9 @@ impl Operation for MailPasswordLink {
     async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
         let Self { jid: account, days } = self;
         let found = cx.account_to_change(&account).await?;
+        if let Some(source) = cx.authenticator.source_of(found.jid.domain(), &found.account.link) {
+            return Err(PasswordError::InSource(source.to_owned()).into());
+        }
         let Some(address) = found.active_recovery_address(&cx).await? else {
             return Err(OpsError::Refused(text!(
                 "{account} has no active recovery address: create a link and deliver it yourself"
