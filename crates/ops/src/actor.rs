@@ -182,7 +182,7 @@ impl Actor {
             Effect::FullControl => (
                 *self.role() == Role::Owner && !matches!(self, Self::Token { .. }),
                 self.denied(text!(
-                    "backups or owner access: an owner must use the console or the command line"
+                    "backups, mail, authentication or owner access: an owner must use the console or the command line"
                 )),
             ),
             Effect::Outbound => (Needs::Change.allows(self.role()), self.denied(text!("the server"))),
