@@ -79,7 +79,7 @@ macro_rules! select {
             " FROM (",
             $by_name,
             "SELECT DISTINCT s.node_id AS id FROM pubsub_subscriptions s JOIN pubsub_nodes o ON o.id = s.node_id \
-             WHERE s.subscriber = ? AND (o.account_id IS NOT NULL OR o.config LIKE ?)) due \
+             WHERE s.subscriber = ? AND s.jid IN (?, ?) AND (o.account_id IS NOT NULL OR o.config LIKE ?)) due \
              JOIN pubsub_nodes n ON n.id = due.id \
              JOIN pubsub_items item ON item.node_id = n.id \
              AND item.ordinal = (SELECT MAX(l.ordinal) FROM pubsub_items l WHERE l.node_id = n.id) \
@@ -127,8 +127,10 @@ impl Pubsub {
                 values.extend(owners);
                 let count = if names.is_empty() { 0 } else { NAMES_AT_ONCE };
                 values.extend(padded(names, count, Value::from(""), |name| Value::from(name.as_str())));
-                let rest: [Value<'_>; 10] = [
+                let rest: [Value<'_>; 12] = [
                     wanted.jid.into(),
+                    wanted.jid.into(),
+                    wanted.full.into(),
                     pattern.as_str().into(),
                     wanted.jid.into(),
                     wanted.jid.into(),
