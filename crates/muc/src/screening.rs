@@ -59,6 +59,14 @@ pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Answ
     ))
 }
 
+/// The JID whose limits a request counts against. The service resolves nicknames on behalf of a user.
+pub(crate) fn accountable<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
+    match request {
+        Request::Iq(IqRequest::Resolve { sender: user, .. }) => user,
+        _ => sender,
+    }
+}
+
 /// Refuses a stanza for a nickname if hooks approved it for somebody other than the current holder.
 pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid]) -> Result<(), StanzaError> {
     let nick = stanza.to.as_ref().and_then(Jid::resource);

@@ -13,6 +13,7 @@ use crate::{
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room::no_such_room,
     room_request::{Output, RoomRequest},
+    screening,
     service::Shared,
     state::RoomState,
 };
@@ -51,7 +52,8 @@ async fn try_answer(
         (_, Some(sender)) => sender,
     };
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
-    let permit = shared.loading.take(cx.origin(sender).to_owned(), 1).await;
+    let payer = screening::accountable(&parsed, sender);
+    let permit = shared.loading.take(cx.origin(payer).to_owned(), 1).await;
     // The room has lost its node, and the sender may be in it.
     let is_occupied = cx
         .storage()

@@ -207,3 +207,25 @@ async fn the_compliance_archive_records_a_replay_again_only_if_it_changed() {
         assert_eq!(world.records(text).await, 2, "query {query}");
     }
 }
+
+#[tokio::test]
+async fn resolving_nicknames_for_hooks_counts_against_the_senders_rate_limit() {
+    let mut world = World::open(Origin::Local).await;
+    world.set_hook(allowing_hook(), json!({})).await;
+    let message = format!("<message to='{ROOM}/Nobody' type='chat'><body>hello</body></message>");
+    world.send(&message).await;
+    assert!(drain(&mut world.alice).contains("item-not-found"));
+
+    let mut is_limited = false;
+    for _ in 0..2000 {
+        world.send(&message).await;
+        is_limited = drain(&mut world.alice).contains("resource-constraint");
+        if is_limited {
+            break;
+        }
+    }
+    assert!(is_limited);
+
+    world.carol.sends(&message).await;
+    assert!(drain(&mut world.carol).contains("item-not-found"));
+}

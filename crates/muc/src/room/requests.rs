@@ -90,18 +90,22 @@ impl Room {
         let (settings, is_from_service) = (shared.settings.load_full(), is_service(sender, &room));
         let request = Request::decode(stanza, &room);
         let way = request.as_ref().map(|request| Way::of(request, &self.state, sender));
+        let payer = match &request {
+            Ok(request) => screening::accountable(request, sender).clone(),
+            Err(_) => sender.clone(),
+        };
         let traffic = Traffic {
             cx: &cx,
             settings: &settings,
             room: &room,
-            sender,
-            standing: Standing::of(&cx, &self.state, sender),
+            sender: &payer,
+            standing: Standing::of(&cx, &self.state, &payer),
             way: way.unwrap_or(Way::Room),
             is_iq: matches!(stanza.kind, Kind::Iq(_)),
             bytes: stanza.size(),
         };
-        if !is_from_service {
-            shared.rates.of_sending(&traffic).pay(&cx, sender)?;
+        if !is_service(&payer, &room) {
+            shared.rates.of_sending(&traffic).pay(&cx, &payer)?;
         }
         let request = request?;
         screening::check_recipient(&self.state, stanza, screened_recipients)?;
