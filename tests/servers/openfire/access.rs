@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use storage::{Options, Storage};
 use testkit::databases::{self, Kind};
-use tests::support::process::Home;
+use tests::support::process::{Home, Server};
 
 use super::{assert_has, import};
 
@@ -158,5 +158,30 @@ async fn changed_password_does_not_readmit_a_leaver() -> anyhow::Result<()> {
     let host = storage.hosts().find("localhost").await?.unwrap();
     let ann = storage.accounts().find(host, "ann").await?.unwrap();
     assert!(ann.link.left_at.is_some());
+    Ok(())
+}
+
+#[test]
+fn a_mail_password_is_imported_only_with_its_server() -> anyhow::Result<()> {
+    let server = Server::start()?;
+    let home = server.home();
+    let notes_of = |host: &str| -> anyhow::Result<String> {
+        let rows = [
+            property("mail.smtp.host", host),
+            property("mail.smtp.port", "2525"),
+            property("mail.smtp.password", &format!("secret of {host}")),
+        ];
+        Ok(import_rows(home, &rows, &[])?["notes"].to_string())
+    };
+    assert!(!notes_of("old.example")?.contains("mail.password"));
+
+    let history = run(home, "property history mail.password --json")?;
+    assert_has(&notes_of("new.example")?, &["unset it first"]);
+    assert_has(&run(home, "property get mail.server")?, &["old.example"]);
+    assert_eq!(run(home, "property history mail.password --json")?, history);
+
+    run(home, "property unset mail.password")?;
+    assert!(!notes_of("new.example")?.contains("mail.password"));
+    assert_has(&run(home, "property get mail.server")?, &["new.example"]);
     Ok(())
 }

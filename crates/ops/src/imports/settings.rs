@@ -55,8 +55,14 @@ impl Writer<'_> {
     }
 
     pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        for part in change.parts.clone() {
-            let stored = Box::pin(self.store_setting(part, change.knows(part))).await;
+        let mut parts = change.parts.clone();
+        // Secrets follow the addresses that they are sent to.
+        parts.sort_by_key(|part| !self.destination_of(part).is_empty());
+        for part in parts {
+            let stored = match Box::pin(self.require_imported_destination(part, change)).await {
+                Ok(()) => Box::pin(self.store_setting(part, change.knows(part))).await,
+                Err(error) => Err(error),
+            };
             change.check(part, stored)?;
         }
         Box::pin(self.store_administrators(change)).await?;
@@ -73,6 +79,35 @@ impl Writer<'_> {
         }
         if !self.is_rehearsal {
             self.host = self.cx.host_details(&self.host.domain).await?;
+        }
+        Ok(())
+    }
+
+    /// The properties that decide which server receives this part. Empty unless it is a secret.
+    fn destination_of(&self, part: &Part) -> &'static [&'static str] {
+        match part {
+            Part::Property { name, .. } => self.cx.properties.definition(name).map_or(&[], |it| it.sent_to),
+            _ => &[],
+        }
+    }
+
+    /// Refuses a secret if Hearth would send it to a different server than the imported settings name.
+    async fn require_imported_destination(&self, part: &Part, change: &Change<'_>) -> Result<(), OpsError> {
+        let destination = self.destination_of(part);
+        for other in &change.record.parts {
+            if let (Part::Property { name: secret, .. }, Part::Property { name, value, .. }) = (part, other)
+                && destination.contains(&name.as_str())
+            {
+                let is_imported = match self.is_rehearsal {
+                    true => change.has(&other.key()),
+                    false => self.cx.properties.get(name).await?.value.to_string() == *value,
+                };
+                if !is_imported {
+                    return Err(OpsError::Refused(text!(
+                        "{secret} would be sent to another address: unset it first, or enter it again along with {name}"
+                    )));
+                }
+            }
         }
         Ok(())
     }

@@ -313,7 +313,7 @@ impl Properties {
         }
     }
 
-    fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
+    pub(crate) fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
         self.catalogue
             .find(name)
             .ok_or_else(|| no_property(&self.catalogue, name))
