@@ -151,6 +151,12 @@ impl StorageError {
             })
     }
 
+    /// Returns `true` for `SQLITE_BUSY`: another connection holds a conflicting lock.
+    pub(crate) fn is_sqlite_busy(&self) -> bool {
+        self.temporary_cause()
+            .is_some_and(|error| error.code().as_deref() == Some("5"))
+    }
+
     /// The answer of the database, if it has reported a temporary error.
     fn temporary_cause(&self) -> Option<&dyn DatabaseError> {
         let Self::Unavailable(cause) = self else {

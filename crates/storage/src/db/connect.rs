@@ -9,6 +9,7 @@ use std::time::Duration;
 use sqlx::ConnectOptions;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous};
 use text::text;
+use tokio::time::{Instant, sleep};
 
 use super::connection_health::ConnectionHealth;
 use super::pool::{Pool, Purpose, Source};
@@ -19,6 +20,7 @@ use crate::{DatabaseKind, Options, StorageError};
 
 /// Timeout for SQLite's write lock while another process holds it, such as a command beside the running server.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Numbers of connections to a database server for each kind of work. Together they are [`Options::max_connections`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +68,7 @@ impl Db {
                 (Pool::new(source, Purpose::General, division.general, &health), None)
             }
         };
-        pool.acquire().await?;
+        open_first_connection(&pool).await?;
         let db = Self {
             kind,
             pool,
@@ -102,6 +104,17 @@ impl Db {
     pub(super) fn own_sqlite_pool(&self, options: &Options) -> Option<Pool> {
         let source = Source::Sqlite(Box::new(file_options(&options.file()?)));
         Some(Pool::new(source, Purpose::General, 1, &self.health))
+    }
+}
+
+/// SQLite ignores the busy timeout while it switches a new file to WAL mode, so this waits for the lock itself.
+async fn open_first_connection(pool: &Pool) -> Result<(), StorageError> {
+    let deadline = Instant::now() + BUSY_TIMEOUT;
+    loop {
+        match pool.acquire().await.map(drop) {
+            Err(error) if error.is_sqlite_busy() && Instant::now() < deadline => sleep(BUSY_RETRY_DELAY).await,
+            result => return result,
+        }
     }
 }
 

@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
+use sqlx::{Connection as _, Executor as _, SqliteConnection};
 use storage::{LogId, Options, Storage};
 
 use crate::Fixture;
@@ -56,6 +58,22 @@ async fn processes_started_at_once_migrate_once(g: Fixture) {
         assert!(process.0.wait().unwrap().success());
     }
     assert!(process("open", empty.url()).0.wait().unwrap().success());
+}
+
+#[tokio::test]
+async fn opening_a_new_sqlite_file_waits_for_its_write_lock() {
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("sqlite:{}", directory.path().join("hearth.db").display());
+    let mut other = SqliteConnection::connect(&format!("{url}?mode=rwc")).await.unwrap();
+    other.execute("BEGIN IMMEDIATE").await.unwrap();
+
+    let options = Options::new(url);
+    let release = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        other.close().await.unwrap();
+    };
+    let (opened, ()) = tokio::join!(Storage::open(&options), release);
+    opened.unwrap().close().await.unwrap();
 }
 
 async fn a_killed_writer_loses_no_message_that_it_confirmed(g: Fixture) {
