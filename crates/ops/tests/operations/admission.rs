@@ -132,7 +132,8 @@ async fn stream_resumption_enforces_the_barriers_of_a_login() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The limits are the counts of 0.1.0, with `BEGIN` and `COMMIT`. The cluster tests count those of XMPP logins.
+/// The limits were measured before admission was unified, and include `BEGIN` and `COMMIT`. The cluster tests count
+/// the statements of XMPP logins.
 #[tokio::test]
 async fn http_logins_need_no_additional_sql_statements() {
     for (entry, limit) in [

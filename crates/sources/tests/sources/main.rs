@@ -17,5 +17,6 @@ mod relink;
 mod revocation;
 mod sign_on;
 mod sql;
+mod statements;
 mod tokens;
 mod world;
