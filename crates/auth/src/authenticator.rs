@@ -316,7 +316,8 @@ impl Authenticator {
         // A mechanism name that was not offered can have any length and content, so it is not used as a metric label.
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
             count_failure(FailureCondition::InvalidMechanism);
-            self.inner.report_unoffered(connection, mechanism, initial).await;
+            let report = self.inner.report_unoffered(connection, mechanism, initial);
+            on_behalf_of(connection.address, Box::pin(report)).await;
             return Failure::new(FailureCondition::InvalidMechanism, "this mechanism was not offered").into();
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection.clone(), mechanism, offered, token);

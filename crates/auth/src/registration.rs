@@ -172,7 +172,7 @@ impl Authenticator {
         let applicant = *grant;
         let (settings, now) = (self.settings(), self.inner.clock.now());
         let rules = &settings.registration;
-        let source = within_login_timeout(self.origin_of(applicant)).await?;
+        let source = within_login_timeout(on_behalf_of(applicant.address, self.origin_of(applicant))).await?;
         let is_unknown = source != OriginKind::Invitation;
         let is_limited = is_unknown && !settings.is_trusted(applicant.address);
         let mut prepared = PreparedRegistration {
@@ -189,7 +189,7 @@ impl Authenticator {
             lock: (is_unknown && rules.needs_approval).then(Lock::until_approval),
             credentials: Credentials::default(),
         };
-        Box::pin(prepared.check()).await?;
+        on_behalf_of(applicant.address, Box::pin(prepared.check())).await?;
         self.check_new_password(applicant.name(), applicant.password, false)?;
         if let Some(screening) = self.inner.screening.get() {
             let screened = screening.screen_registration(applicant.jid, applicant.address).await;
@@ -260,7 +260,7 @@ impl PreparedRegistration<'_> {
         {
             return Err(self.refuse(&Creation::Taken));
         }
-        match on_behalf_of(applicant.address, authenticator.is_in_source(applicant.jid)).await {
+        match authenticator.is_in_source(applicant.jid).await {
             Some(false) => Ok(()),
             Some(true) => Err(self.refuse(&Creation::Taken)),
             None => Err(RegistrationError::NoSource),

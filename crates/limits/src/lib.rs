@@ -11,12 +11,14 @@
 
 mod batcher;
 mod budget;
+mod client;
 mod keyed_rate;
 mod limit;
 mod rate;
 
 pub use batcher::{Batcher, Batches};
 pub use budget::{Budget, Full, Permit, UNLIMITED};
+pub use client::{current_client, with_client};
 pub use keyed_rate::KeyedRate;
 pub use limit::{Bound, Limit, Unit};
 pub use rate::{LONGEST_WAIT, Rate, RateLimit};

@@ -51,7 +51,7 @@ use async_recursion::async_recursion as boxed;
 use protocol::xep::Xep;
 
 pub use actor::{Actor, Needs, Role};
-pub use auth::admission::{Denial, EntryPoint, Grant};
+pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
 pub use error::OpsError;
 pub use operation::{
     Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,

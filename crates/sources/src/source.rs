@@ -292,7 +292,7 @@ impl Source {
         &self,
         work: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
-        let _turn = self.turn(&self.requests, auth::admission::current_client()).await?;
+        let _turn = self.turn(&self.requests, limits::current_client()).await?;
         let result = guarded(self.common.timeout, work).await;
         self.note(result.as_ref().err());
         result

@@ -191,7 +191,8 @@ impl Server {
             if let Some(client) = client {
                 request.extensions_mut().insert(ConnectInfo(client));
             }
-            let response = pages.call(request.map(JoinedBody::new));
+            let network = transport::client_network(client.unwrap_or(peer.ip()));
+            let response = limits::with_client(network, pages.call(request.map(JoinedBody::new)));
             async move {
                 let Ok(response) = response.await;
                 Ok::<_, Infallible>(sandbox::by_default(response).map(|body| BusyBody::new(body, busy)))

@@ -287,6 +287,12 @@ async fn idle_connections_do_not_keep_others_out() {
 async fn handlers_get_the_address_of_the_client_behind_a_listed_proxy() {
     async fn client(request: Request) -> String {
         let client = request.extensions().get::<ConnectInfo<IpAddr>>();
+        let charged = client.map_or([127, 0, 0, 1].into(), |ConnectInfo(client)| *client);
+        assert_eq!(
+            limits::current_client(),
+            Some(charged),
+            "shared queues charge the client"
+        );
         client.map_or_else(|| "unknown".to_owned(), |ConnectInfo(client)| client.to_string())
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -9,7 +9,6 @@
 //!
 //! Neither step queries the database. The local CLI is not an entry point, so it can always undo a lockout.
 
-mod client;
 mod table;
 
 use std::{net::IpAddr, ops::Deref, sync::Arc};
@@ -22,7 +21,6 @@ use protocol::{
 use text::{Text, Translatable, text};
 use transport::{Network, client_network};
 
-pub use client::{current_client, on_behalf_of};
 pub use table::{Barrier, EntryPoint};
 
 use crate::{Authenticated, Authenticator, ConnectionInfo, LoginAttempt, LoginSource, Refusal, lockout::is_exempt};
@@ -92,8 +90,13 @@ pub struct AllowedNetworks {
     pub openfire_api: Vec<Network>,
 }
 
+/// Charges the database queries, key derivations and backend requests of `work` to the share of `address`.
+pub fn on_behalf_of<F: Future>(address: IpAddr, work: F) -> impl Future<Output = F::Output> {
+    limits::with_client(client_network(address), work)
+}
+
 impl Authenticator {
-    /// Starts admission. Call it before looking up the credential.
+    /// Starts admission. Call it before looking up the credential, and do that [`on_behalf_of`] the address.
     ///
     /// # Errors
     /// [`Denial::Network`], [`Denial::Blocked`] or [`Denial::Busy`].

@@ -1,7 +1,7 @@
 //! XEP-0445: Pre-Authenticated In-Band Registration. A client sends the token of an invitation, and may then register
 //! an account although registration is not open to everybody.
 
-use auth::{InvitationToken, LoginKind};
+use auth::{InvitationToken, LoginKind, admission::on_behalf_of};
 use protocol::{Condition, StanzaError};
 use storage::{Invitation, InvitationPurpose, within_login_timeout};
 
@@ -33,7 +33,7 @@ impl Negotiation {
         let found = match InvitationToken::parse(token) {
             Some(token) => {
                 let (hash, invitations) = (token.hash(), self.server.router.storage().invitations().clone());
-                let found = within_login_timeout(invitations.find(&hash)).await;
+                let found = within_login_timeout(on_behalf_of(self.peer.address.ip(), invitations.find(&hash))).await;
                 found.map_err(|error| unavailable(&error))?.map(|found| (hash, found))
             }
             None => None,

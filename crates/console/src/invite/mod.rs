@@ -169,7 +169,7 @@ async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, req
     let change = async move { pages.accept(&token, &form, client, &visitor).await };
     let change = language::Locale::current().scope(change);
     changes
-        .spawn(change)
+        .spawn(ops::on_behalf_of(client, change))
         .await
         .unwrap_or_else(|_| error_page::bare(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again.")))
 }

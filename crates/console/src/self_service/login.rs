@@ -129,10 +129,8 @@ pub(super) async fn forgot(visit: Visit) -> Answer {
         visit.fields.get("address"),
         visit.client,
     );
-    visit
-        .pages
-        .changes
-        .spawn(async move { ops.send_reset_link(&host, &address, client).await });
+    let send = async move { ops.send_reset_link(&host, &address, client).await };
+    visit.pages.changes.spawn(ops::on_behalf_of(client, send));
     Ok(show_forgot(&visit, true))
 }
 

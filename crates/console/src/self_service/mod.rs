@@ -177,7 +177,8 @@ impl Pages {
             host,
             fields,
         });
-        match changes.spawn(language::Locale::current().scope(work)).await {
+        let work = ops::on_behalf_of(client, language::Locale::current().scope(work));
+        match changes.spawn(work).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => error_page::bare(error_page::status(&error), &error_text(&error)),
             Err(_) => error_page::bare(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again.")),

@@ -1,9 +1,12 @@
 //! One address floods the entry points with wrong credentials while other addresses log in.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{future::poll_fn, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use ::sources::{AccountSource, Answer, Attempt, Person, SourceError};
-use auth::{Applicant, ConnectionInfo, LoginKind, Step, admission::EntryPoint};
+use auth::{
+    Applicant, ConnectionInfo, LoginKind, Step,
+    admission::{EntryPoint, on_behalf_of},
+};
 use futures_util::future::join_all;
 use ops::{
     Role, Services,
@@ -13,6 +16,7 @@ use ops::{
     self_service::SelfService,
 };
 use protocol::sasl::payload::encode;
+use storage::HostId;
 use testkit_ops::grant;
 use tokio::{
     task::JoinSet,
@@ -36,6 +40,36 @@ async fn flood_from_one_address_does_not_block_a_slow_backend() {
     check_flood(Some(Box::new(SlowBackend))).await;
 }
 
+/// A connection pool serves its queue in order, so every queued query delays the logins of all other addresses.
+#[tokio::test]
+async fn one_address_cannot_fill_the_database_queue() {
+    const QUEUED_MAX: u64 = 8;
+
+    let mut peaks = Vec::new();
+    for &via in EntryPoint::ALL {
+        let fixture = fixture().await;
+        fixture.add("juliet@one.example").await;
+        let portal = SelfService::new(Arc::new(fixture.services.clone()), Arc::default());
+        let host = fixture.storage.hosts().find(HOST).await.unwrap().unwrap();
+        let diagnostics = fixture.storage.diagnostics();
+
+        let guesses =
+            (0..ATTACKS_PER_ENTRY_POINT).map(|_| log_in(&portal, host, via, "nobody", "guess", ATTACKER.into()));
+        let mut guesses = pin!(join_all(guesses));
+        let mut peak = 0;
+        poll_fn(|context| {
+            let state = guesses.as_mut().poll(context);
+            peak = peak.max(diagnostics.pools()[0].waiting);
+            state
+        })
+        .await;
+        peaks.push((via, peak));
+    }
+    assert!(peaks.iter().any(|&(_, peak)| peak > 0), "no query had to wait");
+    // The margin is for background tasks.
+    assert!(peaks.iter().all(|&(_, peak)| peak <= 2 * QUEUED_MAX), "{peaks:?}");
+}
+
 async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     let fixture = fixture()
         .await
@@ -52,6 +86,7 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
         fixture.add("juliet@one.example").await;
     }
     let portal = Arc::new(SelfService::new(Arc::new(fixture.services.clone()), Arc::default()));
+    let host = fixture.storage.hosts().find(HOST).await.unwrap().unwrap();
     let users = [
         (EntryPoint::Xmpp, "juliet"),
         (EntryPoint::PortalPassword, "juliet"),
@@ -60,7 +95,7 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     ];
     for (via, name) in users {
         assert!(
-            log_in(&portal, via, name, "secret", [198, 51, 100, 1].into()).await,
+            log_in(&portal, host, via, name, "secret", [198, 51, 100, 1].into()).await,
             "control"
         );
     }
@@ -69,7 +104,7 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     for via in EntryPoint::ALL.repeat(ATTACKS_PER_ENTRY_POINT) {
         let portal = Arc::clone(&portal);
         flood.spawn(async move {
-            while !log_in(&portal, via, "nobody", "guess", ATTACKER.into()).await {
+            while !log_in(&portal, host, via, "nobody", "guess", ATTACKER.into()).await {
                 sleep(Duration::from_secs(1)).await;
             }
         });
@@ -77,7 +112,8 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     sleep(Duration::from_millis(200)).await;
 
     let logins = (1..=20_u8).zip(users.repeat(5));
-    let logins = logins.map(|(number, (via, name))| log_in(&portal, via, name, "secret", [192, 0, 2, number].into()));
+    let logins =
+        logins.map(|(number, (via, name))| log_in(&portal, host, via, name, "secret", [192, 0, 2, number].into()));
     assert_eq!(join_all(logins).await, [true; 20]);
 
     let listed = async {
@@ -96,7 +132,16 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     assert!(flood.try_join_next().is_none(), "no guess succeeds");
 }
 
-async fn log_in(portal: &SelfService, via: EntryPoint, name: &str, secret: &str, from: IpAddr) -> bool {
+async fn log_in(portal: &SelfService, host: HostId, via: EntryPoint, name: &str, secret: &str, from: IpAddr) -> bool {
+    let attempt = Box::pin(attempt(portal, host, via, name, secret, from));
+    match via {
+        EntryPoint::Xmpp | EntryPoint::XmppRegistration => attempt.await,
+        // The HTTP listeners do this for every request.
+        _ => on_behalf_of(from, attempt).await,
+    }
+}
+
+async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str, secret: &str, from: IpAddr) -> bool {
     let services = portal.services();
     let typed = password(secret);
     let invitations = &services.invitations;
@@ -131,7 +176,7 @@ async fn log_in(portal: &SelfService, via: EntryPoint, name: &str, secret: &str,
             .log_in(&format!("{name}@{HOST}"), &typed, from)
             .await
             .is_ok(),
-        EntryPoint::XmppRegistration => register(services, secret, from).await,
+        EntryPoint::XmppRegistration => register(services, host, secret, from).await,
         EntryPoint::PortalSso | EntryPoint::ConsoleSso => {
             let attempt = Attempt {
                 host: HOST.to_owned(),
@@ -163,9 +208,9 @@ async fn log_in(portal: &SelfService, via: EntryPoint, name: &str, secret: &str,
 }
 
 /// Tries to register a name that is taken.
-async fn register(services: &Services, secret: &str, from: IpAddr) -> bool {
+async fn register(services: &Services, host: HostId, secret: &str, from: IpAddr) -> bool {
     let applicant = Applicant {
-        host: services.storage.hosts().find(HOST).await.unwrap().unwrap(),
+        host,
         jid: &"juliet@one.example".parse().unwrap(),
         password: secret,
         address: from,

@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 pub(crate) use connection::Connection;
 pub(crate) use long_transaction::{Access, LongTransaction};
 pub(crate) use many_rows::{AT_ONCE, InsertRows, insert_missing, insert_rows, many, padded};
-pub(crate) use pool::{Counts, Pool};
+pub(crate) use pool::{CLIENT_SHARE, Counts, Pool};
 pub use primary::FailoverRisk;
 pub(crate) use primary::{Endpoint, Primary};
 pub(crate) use query_stats::QueryStats;

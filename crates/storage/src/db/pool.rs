@@ -4,10 +4,12 @@
 //! after use, which doubles the round trips. Here a connection is tested only if it may be broken.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult};
+use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use sqlx::ConnectOptions as _;
 use sqlx::sqlite::SqliteConnectOptions;
 use tokio::runtime::Handle;
@@ -31,6 +33,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const TEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for checking whether all connections of a closing pool are back.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+const QUEUED_PER_CLIENT: usize = 8;
+
+pub(crate) const CLIENT_SHARE: Limit = Limit {
+    name: "database_client_share",
+    subject: "Queries of logins and HTTP requests in the queue for a database connection",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Fixed(QUEUED_PER_CLIENT))],
+    excess: "They wait outside the queue.",
+};
 
 /// The work that a pool is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +71,7 @@ struct Opener {
     source: Source,
     purpose: Purpose,
     health: Arc<ConnectionHealth>,
+    client_shares: Budget<IpAddr>,
 }
 
 /// A connection with its history.
@@ -102,6 +115,7 @@ impl Pool {
             source,
             purpose,
             health: Arc::clone(health),
+            client_shares: Budget::new(&CLIENT_SHARE, UNLIMITED, QUEUED_PER_CLIENT),
         };
         // The connection that was used last has its statements prepared and its pages cached.
         let builder = managed::Pool::builder(opener).max_size(max).queue_mode(QueueMode::Lifo);
@@ -145,6 +159,12 @@ impl Pool {
     }
 
     async fn get(&self) -> Result<Pooled, StorageError> {
+        // The queue is FIFO, so a flood from one address would starve all others. The share is held only while
+        // waiting: on an idle server, one address can still use every connection.
+        let _share = match limits::current_client() {
+            Some(client) => Some(self.0.manager().client_shares.take(client, 1).await),
+            None => None,
+        };
         loop {
             match self.0.get().await {
                 Ok(slot) => {

@@ -171,7 +171,8 @@ impl Server {
                 request.extensions_mut().insert(Arc::clone(&socket));
                 request.extensions_mut().insert(ConnectInfo(peer));
                 request.extensions_mut().insert(ConnectInfo(client.address.ip()));
-                router.call(request.map(JoinedBody::new))
+                let network = transport::client_network(client.address.ip());
+                limits::with_client(network, router.call(request.map(JoinedBody::new)))
             });
             async move {
                 let response = match response {
