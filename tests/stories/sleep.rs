@@ -284,6 +284,8 @@ async fn a_phone_resumes_after_hours_and_gets_only_what_is_still_of_use() {
     world.ann_writes(1, "").await;
     world.server.user("ann").await.send(chat(&world.phone, 2)).await;
     world.expect_pushes(2).await;
+    // The push goes out before the session stores the message.
+    world.settle().await;
     assert_eq!(world.kept().await, 1);
 
     let mut phone = lost.resume(&world.server).await;
