@@ -23,7 +23,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
         Instance::run(initdb)?;
         if instance.network.is_some() {
             let rules = File::options().append(true).open(instance.data.join("pg_hba.conf"));
-            writeln!(rules?, "host all all samenet trust")?;
+            writeln!(rules?, "host all,replication all samenet trust")?;
         }
     }
     let mut server = instance.command(&program("postgres")?);
@@ -80,7 +80,7 @@ fn port(instance: &Instance) -> String {
 
 pub(super) fn url(instance: &Instance) -> String {
     if let Some(port) = instance.port {
-        return format!("postgres://postgres@127.0.0.1:{port}/postgres");
+        return format!("postgres://postgres@{}:{port}/postgres", instance.host());
     }
     if let Some(network) = &instance.network {
         return format!("postgres://postgres@{}/postgres?sslmode=disable", network.address);

@@ -1,4 +1,4 @@
-//! Databases that outlive a server, and a pooler, on ports of the loopback address.
+//! Databases that outlive a server, and a pooler.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::server::Instance;
-use super::{Durability, Kind, Server, mariadb, postgres};
+use super::{Durability, Kind, Network, Server, mariadb, postgres};
 
 /// A PostgreSQL primary with a synchronous standby.
 pub struct PostgresPair {
@@ -19,6 +19,20 @@ impl PostgresPair {
     /// Starts both. The second one is the primary, so that a client has to look for it.
     pub fn start(ports: [u16; 2]) -> Result<Self> {
         let servers = [Server::start_on_port(ports[0])?, Server::start_on_port(ports[1])?];
+        Self::replicate(servers, ports)
+    }
+
+    /// Like [`Self::start`], but listens in a private network instead of on the loopback address.
+    pub fn start_in_network(ports: [u16; 2], network: &Network) -> Result<Self> {
+        let start = |port| {
+            let mut instance = Instance::on_port(Kind::Postgres, port)?;
+            instance.network = Some(network.clone());
+            Server::launch(Kind::Postgres, instance, Durability::Relaxed)
+        };
+        Self::replicate([start(ports[0])?, start(ports[1])?], ports)
+    }
+
+    fn replicate(servers: [Server; 2], ports: [u16; 2]) -> Result<Self> {
         let mut pair = Self {
             servers,
             ports,
@@ -32,7 +46,8 @@ impl PostgresPair {
     #[must_use]
     pub fn url(&self) -> String {
         let [one, other] = self.ports;
-        format!("postgres://postgres@127.0.0.1:{one},127.0.0.1:{other}/postgres")
+        let host = self.servers[0].instance.host();
+        format!("postgres://postgres@{host}:{one},{host}:{other}/postgres")
     }
 
     /// Port of the primary.
@@ -75,7 +90,7 @@ impl PostgresPair {
         let mut copy = instance.command(&postgres::program("pg_basebackup")?);
         copy.args([
             "-h",
-            "127.0.0.1",
+            &instance.host().to_string(),
             "-p",
             &port,
             "-U",
@@ -86,6 +101,11 @@ impl PostgresPair {
         Instance::run(copy)?;
         standby.resume()?;
         set(self.primary(), "synchronous_standby_names", "*")?;
+        self.wait_for_standby()
+    }
+
+    /// Waits until the standby is connected and synchronous.
+    pub fn wait_for_standby(&mut self) -> Result<()> {
         self.primary()
             .wait_for("SELECT sync_state FROM pg_stat_replication", "sync")
     }

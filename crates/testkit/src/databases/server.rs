@@ -1,7 +1,7 @@
 //! A private database server that ends with its owner.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -35,6 +35,7 @@ pub struct Server {
 }
 
 /// A network in which a server is also reachable by TCP, without a password.
+#[derive(Clone)]
 pub struct Network {
     /// Command that runs another command inside that network, such as `ip netns exec`.
     pub enter_command: Vec<String>,
@@ -51,7 +52,7 @@ pub(super) struct Instance {
     /// The user to run as, if we are root: these servers refuse to run as root.
     user: Option<UnprivilegedUser>,
     pub(super) network: Option<Network>,
-    /// Port on the loopback address, if it listens there.
+    /// TCP port in `network`, or else on the loopback address.
     pub(super) port: Option<u16>,
 }
 
@@ -97,7 +98,7 @@ impl Server {
         Self::launch(kind, Instance::new(kind, data, network)?, durability)
     }
 
-    fn launch(kind: Kind, instance: Instance, durability: Durability) -> Result<Self> {
+    pub(super) fn launch(kind: Kind, instance: Instance, durability: Durability) -> Result<Self> {
         let command = match (kind, mysql::program("mysqld")) {
             (Kind::Postgres, _) => postgres::prepare(&instance, durability)?,
             (_, Some(mysqld)) => mysql::prepare(&mysqld, &instance, durability)?,
@@ -312,6 +313,13 @@ impl Instance {
             network,
             port: None,
         })
+    }
+
+    /// The address that clients use with `port`.
+    pub(super) fn host(&self) -> IpAddr {
+        self.network
+            .as_ref()
+            .map_or(Ipv4Addr::LOCALHOST.into(), |network| network.address)
     }
 
     /// True if the data directory has this file, from an earlier start.
