@@ -62,6 +62,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("testenv", Tool),
     ("testkit", Tool),
     ("testkit_ops", Tool),
+    ("sim", Tool),
     ("bench", Tool),
     ("fuzz", Tool),
     ("tests", Tool),

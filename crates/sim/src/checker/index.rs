@@ -1,0 +1,245 @@
+//! Lookup tables over a history. Intervals that the history does not close end at [`Duration::MAX`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
+
+use crate::{
+    Fault, History,
+    cast::{Device, Entity, Revocation},
+    history::{Delivery, Event},
+};
+
+/// The time that G4 allows for an access change to reach every node.
+const PROPAGATION: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Index<'a> {
+    pub(super) events: &'a [(Duration, Event)],
+    pub(super) messages: BTreeMap<&'a str, Message<'a>>,
+    pub(super) first_deliveries: BTreeMap<(Device, &'a str), Duration>,
+    pub(super) revocations: Vec<Episode>,
+    archives: BTreeMap<Entity, BTreeMap<&'a str, Vec<Entry<'a>>>>,
+    faults: Vec<(Fault, Range<Duration>)>,
+    recoveries: Vec<Duration>,
+    checkpoints: Vec<Duration>,
+}
+
+pub(super) struct Message<'a> {
+    pub(super) from: Device,
+    pub(super) to: Entity,
+    /// The first transmission.
+    pub(super) sent: Duration,
+    pub(super) acknowledged: Option<Duration>,
+    pub(super) is_resent: bool,
+    pub(super) is_bounced: bool,
+    pub(super) event_ids: BTreeSet<&'a str>,
+}
+
+pub(super) struct Entry<'a> {
+    /// Increases in archive order.
+    position: usize,
+    stanza_id: &'a str,
+}
+
+/// One revocation, from the request until access is restored.
+pub(super) struct Episode {
+    pub(super) revocation: Revocation,
+    requested: Duration,
+    confirmed: Option<Duration>,
+    restoring: Duration,
+    restored: Duration,
+}
+
+impl<'a> Index<'a> {
+    pub(super) fn new(history: &'a History) -> Self {
+        let mut index = Self {
+            events: &history.events,
+            ..Self::default()
+        };
+        for (position, (at, event)) in history.events.iter().enumerate() {
+            index.add(position, *at, event);
+        }
+        index
+    }
+
+    /// Returns `None` if the event refers to something that began before this history.
+    fn add(&mut self, position: usize, at: Duration, event: &'a Event) -> Option<()> {
+        match event {
+            Event::Sent { message, from, to } => {
+                let entry = self
+                    .messages
+                    .entry(message)
+                    .and_modify(|message| message.is_resent = true);
+                entry.or_insert(Message {
+                    from: *from,
+                    to: *to,
+                    sent: at,
+                    acknowledged: None,
+                    is_resent: false,
+                    is_bounced: false,
+                    event_ids: BTreeSet::new(),
+                });
+            }
+            Event::Acknowledged(id) => self.messages.get_mut(id.as_str())?.acknowledged = Some(at),
+            Event::Bounced(id, _) => self.messages.get_mut(id.as_str())?.is_bounced = true,
+            Event::Emitted { event_id, message } => {
+                self.messages.get_mut(message.as_str())?.event_ids.insert(event_id);
+            }
+            Event::Received(delivery) => {
+                self.first_deliveries
+                    .entry((delivery.device, &delivery.message))
+                    .or_insert(at);
+            }
+            Event::Archived {
+                archive,
+                stanza_id,
+                message,
+            } => {
+                let archive = self.archives.entry(*archive).or_default();
+                archive.entry(message).or_default().push(Entry { position, stanza_id });
+            }
+            Event::Revoking(revocation) => self.revocations.push(Episode {
+                revocation: *revocation,
+                requested: at,
+                confirmed: None,
+                restoring: Duration::MAX,
+                restored: Duration::MAX,
+            }),
+            Event::Revoked(revocation) => self.latest(*revocation)?.confirmed = Some(at),
+            Event::Restoring(revocation) => self.latest(*revocation)?.restoring = at,
+            Event::Restored(revocation) => self.latest(*revocation)?.restored = at,
+            Event::Injected(fault) => self.faults.push((*fault, at..Duration::MAX)),
+            Event::Healed(fault) => self.faults.iter_mut().rfind(|(other, _)| other == fault)?.1.end = at,
+            Event::Recovered => self.recoveries.push(at),
+            Event::Checkpoint => self.checkpoints.push(at),
+            Event::LoggedIn(..)
+            | Event::Resumed(..)
+            | Event::Left(_)
+            | Event::Disconnected(..)
+            | Event::LoginFailed(..)
+            | Event::RequestFailed(..)
+            | Event::Observed { .. } => {}
+        }
+        Some(())
+    }
+
+    fn latest(&mut self, revocation: Revocation) -> Option<&mut Episode> {
+        self.revocations
+            .iter_mut()
+            .rfind(|episode| episode.revocation == revocation)
+    }
+
+    /// All deliveries of known messages.
+    pub(super) fn deliveries(&self) -> impl Iterator<Item = (Duration, &Delivery, &Message<'a>)> {
+        self.events.iter().filter_map(|(at, event)| match event {
+            Event::Received(delivery) => Some((*at, delivery, self.messages.get(&*delivery.message)?)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn entries(&self, archive: Entity, message: &str) -> &[Entry<'a>] {
+        let entries = self.archives.get(&archive).and_then(|archive| archive.get(message));
+        entries.map_or(&[], Vec::as_slice)
+    }
+
+    /// The position of the archive entry that matches both the message and its stanza ID.
+    pub(super) fn position(&self, delivery: &Delivery) -> Option<usize> {
+        let stanza_id = delivery.stanza_id.as_deref()?;
+        let entries = self.entries(delivery.archive, &delivery.message);
+        Some(entries.iter().find(|entry| entry.stanza_id == stanza_id)?.position)
+    }
+
+    pub(super) fn round_number(&self, at: Duration) -> usize {
+        self.checkpoints.partition_point(|checkpoint| *checkpoint < at)
+    }
+
+    /// The interval between the checkpoints around `at`.
+    pub(super) fn round(&self, at: Duration) -> Range<Duration> {
+        let (before, after) = self.checkpoints.split_at(self.round_number(at));
+        before.last().copied().unwrap_or_default()..after.first().copied().unwrap_or(Duration::MAX)
+    }
+
+    /// The faults injected in this interval.
+    pub(super) fn faults(&self, interval: Range<Duration>) -> Vec<Fault> {
+        let injected = self
+            .faults
+            .iter()
+            .filter(|(_, active)| interval.contains(&active.start));
+        injected.map(|(fault, _)| *fault).collect()
+    }
+
+    /// The faults that can explain a failure at `at`: those earlier in the round, until shortly after recovery.
+    pub(super) fn recent_faults(&self, at: Duration) -> Vec<Fault> {
+        let recovered = self.recoveries.iter().rfind(|recovered| **recovered + PROPAGATION < at);
+        self.faults(self.round(at).start.max(recovered.copied().unwrap_or_default())..at)
+    }
+
+    /// Whether the nodes ran standalone in the round around `at`. They do not route to each other then, so G2 is void.
+    pub(super) fn is_unclustered(&self, at: Duration) -> bool {
+        self.faults(self.round(at)).contains(&Fault::ClusteringDisabled)
+    }
+
+    /// The revocations that some node may have applied at some point in this interval.
+    pub(super) fn possible_revocations(&self, interval: Range<Duration>) -> impl Iterator<Item = Revocation> {
+        self.revocations
+            .iter()
+            .filter(move |it| it.requested <= interval.end && interval.start <= it.restored.saturating_add(PROPAGATION))
+            .map(|episode| episode.revocation)
+    }
+
+    /// The interval in which every node must apply the revocation, if it was confirmed.
+    pub(super) fn enforcement(&self, episode: &Episode) -> Option<Range<Duration>> {
+        let mut start = episode.confirmed? + PROPAGATION;
+        for (fault, active) in &self.faults {
+            // A node that is cut off before it learns of the revocation gets the time back afterwards.
+            let reaches_peers = matches!(self.faults(self.round(active.start))[..], [Fault::DatabasePartition(_)]);
+            if fault.cuts_database() && !reaches_peers && active.start < start {
+                start = start.max(active.end.saturating_add(PROPAGATION));
+            }
+        }
+        Some(start..episode.restoring)
+    }
+
+    /// Whether a revocation entitled the server to reject this message. The sender may have missed the bounce.
+    pub(super) fn may_reject(&self, message: &Message<'_>) -> bool {
+        let in_flight = message.sent..message.acknowledged.unwrap_or(self.round(message.sent).end);
+        self.possible_revocations(in_flight).any(|revocation| {
+            let has_no_recipient = matches!(message.to, Entity::User(user) if revocation == Revocation::Deletion(user));
+            has_no_recipient || revocation.forbids_sending(message.from.user, message.to)
+        })
+    }
+
+    /// Whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
+    pub(super) fn may_discard(&self, message: &Message<'_>, archive: Entity) -> bool {
+        let Entity::User(by) = archive else { return false };
+        let block = Revocation::Block {
+            user: message.from.user,
+            by,
+        };
+        self.possible_revocations(message.sent..self.round(message.sent).end)
+            .any(|revocation| revocation == block)
+    }
+
+    /// Whether the archive's account was replaced by a new one in this interval.
+    pub(super) fn is_recreated(&self, archive: Entity, interval: Range<Duration>) -> bool {
+        let Entity::User(user) = archive else { return false };
+        let mut deletions = self
+            .revocations
+            .iter()
+            .filter(|it| it.revocation == Revocation::Deletion(user));
+        deletions.any(|deletion| interval.contains(&deletion.restoring))
+    }
+}
+
+impl Message<'_> {
+    /// The archives that should hold this message.
+    pub(super) fn archives(&self) -> Vec<Entity> {
+        match self.to {
+            Entity::User(_) => vec![Entity::User(self.from.user), self.to],
+            Entity::Room(_) => vec![self.to],
+        }
+    }
+}

@@ -1,0 +1,460 @@
+//! Verifies guarantees G1 to G6 on a recorded history. Each guarantee is one function.
+
+mod index;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
+
+use crate::{
+    Fault, History,
+    cast::Entity,
+    history::{Event, Path, Subject},
+};
+use index::Index;
+
+/// Returns all violations in the history of a finished run, in chronological order.
+#[must_use]
+pub fn check(history: &History) -> Vec<Violation> {
+    let mut checker = Checker {
+        index: &Index::new(history),
+        violations: Vec::new(),
+    };
+    checker.durable();
+    checker.complete();
+    checker.ordered();
+    checker.once();
+    checker.revoked();
+    checker.private();
+    checker.convergent();
+    checker.available();
+
+    checker.violations.sort_by_key(|violation| violation.at);
+    checker.violations
+}
+
+/// Whether every message is delivered and all views agree, so that waiting longer would gain nothing.
+pub(crate) fn is_settled(round: &History) -> bool {
+    let mut checker = Checker {
+        index: &Index::new(round),
+        violations: Vec::new(),
+    };
+    checker.complete();
+    checker.convergent();
+    checker.violations.is_empty()
+}
+
+/// One breach of a guarantee.
+#[derive(Debug, Clone)]
+pub struct Violation {
+    /// What went wrong.
+    pub anomaly: Anomaly,
+    /// Where to look in the timeline.
+    pub at: Duration,
+    /// The round number. Round 0 is the set-up, in which the users subscribe to each other.
+    pub round: usize,
+    /// The faults injected in that round.
+    pub faults: Vec<Fault>,
+    /// The messages, devices and archives involved.
+    pub detail: String,
+}
+
+/// A property that must hold under any fault schedule. The crate's README has the definitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Guarantee {
+    /// G1.
+    Durable,
+    /// G2.
+    Complete,
+    /// G3.
+    Once,
+    /// G4.
+    Revoked,
+    /// G5.
+    Private,
+    /// G6.
+    Convergent,
+    /// The server does not satisfy the others by stalling, rejecting or disconnecting.
+    Available,
+}
+
+/// A kind of violation. The kinds are narrow, so that tolerating a known defect hides little else.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Anomaly {
+    /// An acknowledged direct message is missing from an archive.
+    LostMessage,
+    /// An acknowledged room message is missing from the room's archive.
+    LostRoomMessage,
+    /// A device had not received a direct message or carbon by the checkpoint.
+    MissedMessage,
+    /// A device had not received a room message by the checkpoint.
+    MissedRoomMessage,
+    /// A session received direct messages from different devices out of archive order.
+    ReorderedSenders,
+    /// A session received direct messages from one device out of archive order.
+    ReorderedMessages,
+    /// A session received room messages out of archive order.
+    ReorderedRoomMessages,
+    /// A message that the client resent has several archive entries or events.
+    DuplicatedResend,
+    /// A message that the client sent only once has several archive entries or events.
+    DuplicatedMessage,
+    /// A delivery has no stanza ID, or one that does not match the archive.
+    WrongStanzaId,
+    /// An archived message has no event.
+    MissingEvent,
+    /// A user logged in, sent or read after a revocation should have taken effect.
+    AccessAfterRevocation,
+    /// A message reached a device or archive that it was not meant for.
+    Leak,
+    /// A delivered or archived message was never sent.
+    PhantomMessage,
+    /// A device has the wrong presence for a contact.
+    DivergedPresence,
+    /// Devices or nodes disagree on a roster.
+    DivergedRoster,
+    /// Devices or nodes disagree on a block list.
+    DivergedBlockList,
+    /// Devices or nodes disagree on a PEP item.
+    DivergedPep,
+    /// A device has the wrong occupant list for a room.
+    DivergedOccupants,
+    /// A message was still unacknowledged at the checkpoint.
+    Stall,
+    /// A message bounced without a fault or revocation.
+    UnexplainedBounce,
+    /// A stream ended without a revocation or a fault that affects its node.
+    UnexplainedDisconnect,
+}
+
+impl Anomaly {
+    /// The guarantee that this anomaly breaches.
+    #[must_use]
+    pub fn guarantee(self) -> Guarantee {
+        match self {
+            Self::LostMessage | Self::LostRoomMessage => Guarantee::Durable,
+            Self::MissedMessage
+            | Self::MissedRoomMessage
+            | Self::ReorderedSenders
+            | Self::ReorderedMessages
+            | Self::ReorderedRoomMessages => Guarantee::Complete,
+            Self::DuplicatedResend | Self::DuplicatedMessage | Self::WrongStanzaId | Self::MissingEvent => {
+                Guarantee::Once
+            }
+            Self::AccessAfterRevocation => Guarantee::Revoked,
+            Self::Leak | Self::PhantomMessage => Guarantee::Private,
+            Self::DivergedPresence
+            | Self::DivergedRoster
+            | Self::DivergedBlockList
+            | Self::DivergedPep
+            | Self::DivergedOccupants => Guarantee::Convergent,
+            Self::Stall | Self::UnexplainedBounce | Self::UnexplainedDisconnect => Guarantee::Available,
+        }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            anomaly,
+            at,
+            round,
+            faults,
+            detail,
+        } = self;
+        write!(
+            formatter,
+            "{:9.3} {anomaly:?} in round {round} with faults {faults:?}: {detail}",
+            at.as_secs_f64()
+        )
+    }
+}
+
+struct Checker<'a> {
+    index: &'a Index<'a>,
+    violations: Vec<Violation>,
+}
+
+impl Checker<'_> {
+    /// G1: an acknowledged message is in every archive that should hold it.
+    fn durable(&mut self) {
+        let index = self.index;
+        for (id, message) in &index.messages {
+            if message.acknowledged.is_none() || message.is_bounced || index.may_reject(message) {
+                continue;
+            }
+            for archive in message.archives() {
+                let may_be_gone =
+                    index.is_recreated(archive, message.sent..Duration::MAX) || index.may_discard(message, archive);
+                if index.entries(archive, id).is_empty() && !may_be_gone {
+                    let anomaly = match archive {
+                        Entity::User(_) => Anomaly::LostMessage,
+                        Entity::Room(_) => Anomaly::LostRoomMessage,
+                    };
+                    self.report(anomaly, message.sent, format!("{id} is not archived for {archive:?}"));
+                }
+            }
+        }
+    }
+
+    /// G2, first half: by the checkpoint, each device has all its messages, whether live or through catch-up.
+    fn complete(&mut self) {
+        let index = self.index;
+        for (&id, message) in &index.messages {
+            if message.is_bounced || index.may_reject(message) {
+                continue;
+            }
+            let deadline = index.round(message.sent).end;
+            if message.acknowledged.is_none_or(|at| at > deadline) {
+                self.report(Anomaly::Stall, message.sent, format!("{id} was not acknowledged"));
+                continue;
+            }
+
+            for archive in message.archives() {
+                if index.is_recreated(archive, message.sent..deadline)
+                    || index.may_discard(message, archive)
+                    || index.is_unclustered(message.sent)
+                {
+                    continue;
+                }
+                for device in archive.readers().into_iter().flat_map(crate::User::devices) {
+                    let anomaly = match archive {
+                        Entity::User(_) if device == message.from => continue,
+                        Entity::User(_) => Anomaly::MissedMessage,
+                        Entity::Room(_) => Anomaly::MissedRoomMessage,
+                    };
+                    if index
+                        .first_deliveries
+                        .get(&(device, id))
+                        .is_none_or(|at| *at > deadline)
+                    {
+                        self.report(anomaly, message.sent, format!("{device:?} missed {id}"));
+                    }
+                }
+            }
+        }
+    }
+
+    /// G2, second half: a session receives new messages in archive order. Catch-up runs alongside, so it is exempt.
+    fn ordered(&mut self) {
+        let index = self.index;
+        let mut seen = BTreeSet::new();
+        // Per session and archive: the highest position received from each sending device.
+        let mut sessions = BTreeMap::<_, BTreeMap<_, usize>>::new();
+        for (at, event) in index.events {
+            if let Event::LoggedIn(device, _) = event {
+                sessions.retain(|(receiver, _), _| receiver != device);
+            }
+            let Event::Received(delivery) = event else { continue };
+            if !seen.insert((delivery.device, &delivery.message)) || delivery.path == Path::CatchUp {
+                continue;
+            }
+            let Some((message, position)) = index.messages.get(&*delivery.message).zip(index.position(delivery)) else {
+                continue;
+            };
+
+            let highest = sessions.entry((delivery.device, delivery.archive)).or_default();
+            let is_overtaken = highest.values().any(|other| *other > position);
+            let from_same_device = highest.entry(message.from).or_default();
+            *from_same_device = position.max(*from_same_device);
+            if is_overtaken && !index.is_unclustered(message.sent) {
+                let anomaly = match delivery.archive {
+                    Entity::Room(_) => Anomaly::ReorderedRoomMessages,
+                    Entity::User(_) if *from_same_device > position => Anomaly::ReorderedMessages,
+                    Entity::User(_) => Anomaly::ReorderedSenders,
+                };
+                self.report(anomaly, *at, format!("overtaken: {delivery:?}"));
+            }
+        }
+    }
+
+    /// G3: one archive entry, one event and one stanza ID per message.
+    fn once(&mut self) {
+        let index = self.index;
+        for (id, message) in &index.messages {
+            let copies = message
+                .archives()
+                .into_iter()
+                .map(|archive| index.entries(archive, id).len());
+            let copies = copies.max().unwrap_or_default();
+            let events = message.event_ids.len();
+            let anomaly = match (copies, events) {
+                (2.., _) | (_, 2..) if message.is_resent => Anomaly::DuplicatedResend,
+                (2.., _) | (_, 2..) => Anomaly::DuplicatedMessage,
+                (1, 0) if !index.entries(message.to, id).is_empty() => Anomaly::MissingEvent,
+                _ => continue,
+            };
+            self.report(
+                anomaly,
+                message.sent,
+                format!("{id} has {copies} archive entries and {events} events"),
+            );
+        }
+
+        for (at, delivery, message) in index.deliveries() {
+            // A copy that was delivered live but never committed may return under a new stanza ID.
+            let may_be_uncommitted = message.is_resent
+                && delivery.path != Path::CatchUp
+                && delivery.stanza_id.is_some()
+                && !index.faults(index.round(message.sent)).is_empty();
+            let is_archived = !index.entries(delivery.archive, &delivery.message).is_empty();
+            if is_archived && index.position(delivery).is_none() && !may_be_uncommitted {
+                self.report(Anomaly::WrongStanzaId, at, format!("{delivery:?}"));
+            }
+        }
+    }
+
+    /// G4: while a revocation is in force, its target cannot log in, and messages sent then do not cross it.
+    fn revoked(&mut self) {
+        let index = self.index;
+        for episode in &index.revocations {
+            let revocation = episode.revocation;
+            let Some(enforced) = index.enforcement(episode) else {
+                continue;
+            };
+
+            for (at, event) in index.events {
+                if let Event::LoggedIn(device, _) | Event::Resumed(device, _) = event
+                    && enforced.contains(at)
+                    && revocation.forbids_login(device.user)
+                {
+                    self.report(
+                        Anomaly::AccessAfterRevocation,
+                        *at,
+                        format!("{event:?} despite {revocation:?}"),
+                    );
+                }
+            }
+
+            for (id, message) in &index.messages {
+                if revocation.forbids_sending(message.from.user, message.to)
+                    && enforced.contains(&message.sent)
+                    && message.acknowledged.is_some_and(|at| enforced.contains(&at))
+                    && !index.entries(message.to, id).is_empty()
+                {
+                    let detail = format!("{id} was archived despite {revocation:?}");
+                    self.report(Anomaly::AccessAfterRevocation, message.sent, detail);
+                }
+            }
+
+            for (at, delivery, message) in index.deliveries() {
+                let reader = delivery.device.user;
+                let got_through =
+                    reader != message.from.user && revocation.forbids_sending(message.from.user, message.to);
+                let is_forbidden = got_through || revocation.forbids_reading(reader, delivery.archive);
+                if is_forbidden && enforced.contains(&message.sent) && enforced.contains(&at) {
+                    self.report(
+                        Anomaly::AccessAfterRevocation,
+                        at,
+                        format!("{delivery:?} despite {revocation:?}"),
+                    );
+                }
+            }
+        }
+    }
+
+    /// G5: a message appears only where it belongs. A recreated account is a different account.
+    fn private(&mut self) {
+        let index = self.index;
+        for (at, event) in index.events {
+            let (id, archive, may_read) = match event {
+                Event::Received(delivery) => {
+                    let may_read = delivery.archive.readers().contains(&delivery.device.user);
+                    (&delivery.message, delivery.archive, may_read)
+                }
+                Event::Archived { archive, message, .. } => (message, *archive, true),
+                _ => continue,
+            };
+            let Some(message) = index.messages.get(id.as_str()) else {
+                self.report(Anomaly::PhantomMessage, *at, format!("{event:?}"));
+                continue;
+            };
+
+            let is_inherited = message
+                .acknowledged
+                .is_some_and(|acknowledged| index.is_recreated(archive, acknowledged..*at));
+            if !may_read || !message.archives().contains(&archive) || is_inherited {
+                self.report(Anomaly::Leak, message.sent, format!("{event:?}"));
+            }
+        }
+    }
+
+    /// G6: at each checkpoint, all observers of a subject agree.
+    fn convergent(&mut self) {
+        let mut references = BTreeMap::new();
+        for (at, event) in self.index.events {
+            if *event == Event::Checkpoint {
+                references.clear();
+            }
+            let Event::Observed {
+                subject,
+                observer,
+                view,
+            } = event
+            else {
+                continue;
+            };
+            let (first_observer, expected) = *references.entry(subject).or_insert((observer, view));
+            if view == expected {
+                continue;
+            }
+
+            let anomaly = match subject {
+                Subject::Presence(_) => Anomaly::DivergedPresence,
+                Subject::Roster(_) => Anomaly::DivergedRoster,
+                Subject::BlockList(_) => Anomaly::DivergedBlockList,
+                Subject::Pep(_) => Anomaly::DivergedPep,
+                Subject::Occupants(_) => Anomaly::DivergedOccupants,
+            };
+            let detail = format!("{subject:?}: {observer} has {view:?}, but {first_observer} has {expected:?}");
+            self.report(anomaly, *at, detail);
+        }
+    }
+
+    /// Every disconnect and every bounce needs a reason.
+    fn available(&mut self) {
+        let index = self.index;
+        for (at, event) in index.events {
+            match event {
+                Event::Disconnected(device, node, _) => {
+                    let faults = index.recent_faults(*at);
+                    // Two faults can fence healthy nodes too, for lack of both a quorum and an arbiter.
+                    let is_victim = faults.len() > 1 || faults.iter().any(|fault| fault.victims().contains(node));
+                    let is_revoked = index
+                        .possible_revocations(*at..*at)
+                        .any(|it| it.forbids_login(device.user));
+                    // Merging standalone nodes ends sessions that share a full JID.
+                    if !is_victim && !is_revoked && faults != [Fault::ClusteringDisabled] {
+                        self.report(Anomaly::UnexplainedDisconnect, *at, format!("{event:?}"));
+                    }
+                }
+                Event::Bounced(id, _) => {
+                    let is_revoked = index
+                        .messages
+                        .get(id.as_str())
+                        .is_some_and(|message| index.may_reject(message));
+                    if !is_revoked && index.recent_faults(*at).is_empty() {
+                        self.report(Anomaly::UnexplainedBounce, *at, format!("{event:?}"));
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn report(&mut self, anomaly: Anomaly, at: Duration, detail: String) {
+        let round = self.index.round_number(at);
+        let faults = self.index.faults(self.index.round(at));
+        self.violations.push(Violation {
+            anomaly,
+            at,
+            round,
+            faults,
+            detail,
+        });
+    }
+}

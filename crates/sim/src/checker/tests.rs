@@ -1,0 +1,391 @@
+//! Each test damages a correct history in one way, and expects exactly the matching anomalies.
+
+use super::{Anomaly::*, *};
+use crate::{
+    Room::{Board, Lobby},
+    User::{self, Alice, Bob, Carol, Dave, Erin},
+    cast::{Device, Revocation},
+    history::{Delivery, View},
+};
+
+const TO_BOB: Entity = Entity::User(Bob);
+const TO_BOARD: Entity = Entity::Room(Board);
+/// When the archives and the feed are read, in seconds.
+const END: u64 = 1_000;
+
+#[derive(Clone, Default)]
+struct Script(Vec<(u64, Event)>);
+
+impl Script {
+    /// Message `a` from Alice, handled correctly at second 10.
+    fn one_message(to: Entity) -> Self {
+        Self::default().message(10, "a", Alice, to)
+    }
+
+    /// Adds a correctly handled message, whose stanza ID and event ID equal its own ID.
+    fn message(mut self, second: u64, id: &str, from: User, to: Entity) -> Self {
+        self = self
+            .at(second, sent(id, from, to))
+            .at(second, Event::Acknowledged(id.into()));
+        let archives = match to {
+            Entity::User(_) => vec![Entity::User(from), to],
+            Entity::Room(_) => vec![to],
+        };
+        for archive in archives {
+            self = self.at(END, archived(id, archive, id));
+            for device in archive.readers().into_iter().flat_map(User::devices) {
+                if device != desktop(from) || archive == to {
+                    self = self.at(second, Event::Received(delivery(id, device, archive)));
+                }
+            }
+        }
+        self.at(END, emitted(id, id))
+    }
+
+    fn revocation(self, revocation: Revocation, from: u64, until: u64) -> Self {
+        self.at(from, Event::Revoking(revocation))
+            .at(from, Event::Revoked(revocation))
+            .at(until, Event::Restoring(revocation))
+            .at(until, Event::Restored(revocation))
+    }
+
+    fn fault(self, fault: Fault, from: u64, until: u64) -> Self {
+        self.at(from, Event::Injected(fault)).at(until, Event::Healed(fault))
+    }
+
+    fn at(mut self, second: u64, event: Event) -> Self {
+        self.0.push((second, event));
+        self
+    }
+
+    fn without(mut self, event: &Event) -> Self {
+        let position = self.0.iter().position(|(_, other)| other == event);
+        self.0.remove(position.expect("the script has this event"));
+        self
+    }
+
+    #[track_caller]
+    fn expect(self, expected: &[Anomaly]) -> Self {
+        let mut events: Vec<_> = self
+            .0
+            .iter()
+            .map(|(at, event)| (Duration::from_secs(*at), event.clone()))
+            .collect();
+        events.sort_by_key(|(at, _)| *at);
+        let violations = check(&History { events });
+        let found: BTreeSet<_> = violations.iter().map(|violation| violation.anomaly).collect();
+        assert_eq!(Vec::from_iter(found), expected, "{violations:#?}");
+        self
+    }
+}
+
+fn desktop(user: User) -> Device {
+    user.devices()[0]
+}
+
+fn phone(user: User) -> Device {
+    user.devices()[1]
+}
+
+fn sent(id: &str, from: User, to: Entity) -> Event {
+    Event::Sent {
+        message: id.into(),
+        from: desktop(from),
+        to,
+    }
+}
+
+fn delivery(id: &str, device: Device, archive: Entity) -> Delivery {
+    Delivery {
+        message: id.into(),
+        device,
+        archive,
+        stanza_id: Some(id.into()),
+        path: Path::Live,
+    }
+}
+
+fn archived(id: &str, archive: Entity, stanza_id: &str) -> Event {
+    Event::Archived {
+        archive,
+        stanza_id: stanza_id.into(),
+        message: id.into(),
+    }
+}
+
+fn emitted(id: &str, event_id: &str) -> Event {
+    Event::Emitted {
+        event_id: event_id.into(),
+        message: id.into(),
+    }
+}
+
+#[test]
+fn acknowledged_message_must_be_in_every_archive_despite_faults() {
+    for (to, archive, anomaly) in [
+        (TO_BOB, TO_BOB, LostMessage),
+        (TO_BOB, Entity::User(Alice), LostMessage),
+        (TO_BOARD, TO_BOARD, LostRoomMessage),
+    ] {
+        Script::one_message(to)
+            .fault(Fault::DatabaseFailover, 5, 15)
+            .revocation(Revocation::Deletion(Erin), 5, 15)
+            .expect(&[])
+            .without(&archived("a", archive, "a"))
+            .expect(&[anomaly]);
+    }
+}
+
+#[test]
+fn every_device_must_get_the_message_before_the_checkpoint() {
+    for (to, device, archive, anomaly) in [
+        (TO_BOB, phone(Bob), TO_BOB, MissedMessage),
+        (TO_BOB, phone(Alice), Entity::User(Alice), MissedMessage),
+        (TO_BOARD, desktop(Alice), TO_BOARD, MissedRoomMessage),
+    ] {
+        let live = delivery("a", device, archive);
+        let catch_up = Delivery {
+            path: Path::CatchUp,
+            ..live.clone()
+        };
+        Script::one_message(to)
+            .without(&Event::Received(live))
+            .expect(&[anomaly])
+            .at(50, Event::Received(catch_up))
+            .expect(&[])
+            .at(40, Event::Checkpoint)
+            .expect(&[anomaly]);
+    }
+}
+
+#[test]
+fn new_messages_must_arrive_in_archive_order_within_a_session() {
+    for (to, second_sender, anomaly) in [
+        (TO_BOB, Alice, ReorderedMessages),
+        (TO_BOB, Carol, ReorderedSenders),
+        (TO_BOARD, Bob, ReorderedRoomMessages),
+    ] {
+        let first = Event::Received(delivery("a", phone(Bob), to));
+        Script::one_message(to)
+            .message(11, "b", second_sender, to)
+            .at(20, first.clone())
+            .expect(&[])
+            .without(&first)
+            .at(15, Event::Resumed(phone(Bob), 1))
+            .expect(&[anomaly])
+            .at(16, Event::LoggedIn(phone(Bob), 1))
+            .expect(&[]);
+    }
+}
+
+#[test]
+fn second_archive_entry_or_event_is_a_duplicate() {
+    for duplicate in [archived("a", TO_BOB, "other"), emitted("a", "other")] {
+        Script::one_message(TO_BOB)
+            .at(END, duplicate)
+            .expect(&[DuplicatedMessage])
+            .at(11, sent("a", Alice, TO_BOB))
+            .expect(&[DuplicatedResend]);
+    }
+}
+
+#[test]
+fn event_may_be_redelivered_but_not_omitted() {
+    Script::one_message(TO_BOB).at(END, emitted("a", "a")).expect(&[]);
+    Script::one_message(TO_BOB)
+        .without(&emitted("a", "a"))
+        .expect(&[MissingEvent]);
+}
+
+#[test]
+fn only_an_uncommitted_live_copy_may_have_another_stanza_id() {
+    for (path, stanza_id, after_resend) in [
+        (Path::Live, Some("other"), &[][..]),
+        (Path::Live, None, &[WrongStanzaId]),
+        (Path::CatchUp, Some("other"), &[WrongStanzaId]),
+    ] {
+        let copy = Delivery {
+            path,
+            stanza_id: stanza_id.map(Into::into),
+            ..delivery("a", phone(Bob), TO_BOB)
+        };
+        Script::one_message(TO_BOB)
+            .at(10, Event::Received(copy))
+            .expect(&[WrongStanzaId])
+            .at(11, sent("a", Alice, TO_BOB))
+            .expect(&[WrongStanzaId])
+            .fault(Fault::Crash(1), 10, 15)
+            .expect(after_resend);
+    }
+}
+
+#[test]
+fn revocation_stops_messages_in_both_directions_after_five_seconds() {
+    for revocation in Revocation::ALL {
+        let directions = match revocation {
+            Revocation::Lock(user) | Revocation::Deletion(user) => [(user, TO_BOB), (Bob, Entity::User(user))],
+            Revocation::Block { user, by } => [(user, Entity::User(by)), (by, Entity::User(user))],
+            Revocation::Ban { user, room } => [(user, Entity::Room(room)), (Bob, Entity::Room(room))],
+        };
+        for (from, to) in directions {
+            Script::default()
+                .revocation(revocation, 10, END + 1)
+                .message(14, "in time", from, to)
+                .message(20, "unrelated", Alice, TO_BOB)
+                .expect(&[])
+                .message(21, "too late", from, to)
+                .expect(&[AccessAfterRevocation])
+                .without(&Event::Revoked(revocation))
+                .expect(&[]);
+        }
+    }
+}
+
+#[test]
+fn only_losing_the_database_early_postpones_a_revocation() {
+    for access in [Event::LoggedIn(phone(Dave), 1), Event::Resumed(phone(Dave), 1)] {
+        let script = Script::default()
+            .revocation(Revocation::Lock(Dave), 10, 60)
+            .at(30, access);
+        script.clone().fault(Fault::Isolation(1), 8, 28).expect(&[]);
+        script
+            .clone()
+            .fault(Fault::Isolation(1), 8, 24)
+            .expect(&[AccessAfterRevocation]);
+        script
+            .clone()
+            .fault(Fault::Isolation(1), 16, 28)
+            .expect(&[AccessAfterRevocation]);
+        script
+            .clone()
+            .fault(Fault::DatabasePartition(1), 8, 28)
+            .expect(&[AccessAfterRevocation]);
+        script.fault(Fault::Pause(1), 8, 28).expect(&[AccessAfterRevocation]);
+    }
+}
+
+#[test]
+fn message_must_not_reach_another_account_or_room() {
+    for (to, leak) in [
+        (
+            TO_BOB,
+            Event::Received(delivery("a", phone(Carol), Entity::User(Carol))),
+        ),
+        (TO_BOB, archived("a", Entity::User(Carol), "a")),
+        (TO_BOARD, Event::Received(delivery("a", phone(Carol), TO_BOARD))),
+        (TO_BOARD, archived("a", Entity::Room(Lobby), "a")),
+    ] {
+        Script::one_message(to).at(END, leak.clone()).expect(&[Leak]);
+        Script::default().at(END, leak).expect(&[PhantomMessage]);
+    }
+}
+
+#[test]
+fn recreated_account_inherits_nothing() {
+    let erin = Entity::User(Erin);
+    Script::one_message(erin)
+        .revocation(Revocation::Deletion(Erin), 20, 30)
+        .message(40, "b", Alice, erin)
+        .expect(&[Leak])
+        .without(&archived("a", erin, "a"))
+        .expect(&[])
+        .at(50, Event::Received(delivery("a", phone(Erin), erin)))
+        .expect(&[Leak]);
+}
+
+#[test]
+fn views_must_agree_within_a_round() {
+    for (subject, anomaly) in [
+        (Subject::Presence(Bob), DivergedPresence),
+        (Subject::Roster(Bob), DivergedRoster),
+        (Subject::BlockList(Bob), DivergedBlockList),
+        (Subject::Pep(Bob), DivergedPep),
+        (Subject::Occupants(Lobby), DivergedOccupants),
+    ] {
+        let observed = |value: &str| Event::Observed {
+            subject,
+            observer: "test".into(),
+            view: View::from([("key".into(), value.into())]),
+        };
+        Script::default()
+            .at(10, observed("old"))
+            .at(10, observed("old"))
+            .expect(&[])
+            .at(20, observed("new"))
+            .expect(&[anomaly])
+            .at(15, Event::Checkpoint)
+            .expect(&[]);
+    }
+}
+
+#[test]
+fn stalling_or_bouncing_is_no_way_to_pass() {
+    let bounced = Script::default()
+        .at(10, sent("a", Alice, TO_BOB))
+        .expect(&[Stall])
+        .at(11, Event::Bounced("a".into(), "service-unavailable".into()))
+        .expect(&[UnexplainedBounce]);
+    bounced
+        .clone()
+        .fault(Fault::DatabaseOutage, 1, 2)
+        .expect(&[])
+        .at(3, Event::Recovered)
+        .expect(&[UnexplainedBounce]);
+    bounced
+        .revocation(Revocation::Block { user: Alice, by: Bob }, 5, 15)
+        .expect(&[]);
+}
+
+#[test]
+fn disconnect_needs_a_revocation_or_an_earlier_fault_on_its_node() {
+    let script = Script::default().at(20, Event::Disconnected(phone(Dave), 1, "reset".into()));
+    script.clone().revocation(Revocation::Lock(Dave), 19, 30).expect(&[]);
+    script
+        .clone()
+        .fault(Fault::Crash(2), 10, 15)
+        .expect(&[UnexplainedDisconnect]);
+    script
+        .clone()
+        .fault(Fault::DatabaseFailover, 10, 15)
+        .expect(&[UnexplainedDisconnect]);
+    script
+        .clone()
+        .fault(Fault::Crash(1), 21, 25)
+        .expect(&[UnexplainedDisconnect]);
+    script
+        .fault(Fault::Pause(1), 10, 12)
+        .expect(&[])
+        .at(14, Event::Recovered)
+        .expect(&[UnexplainedDisconnect]);
+}
+
+#[test]
+fn blocked_message_must_not_be_stored_for_later() {
+    Script::one_message(TO_BOB)
+        .revocation(Revocation::Block { user: Alice, by: Bob }, 1, 20)
+        .without(&Event::Received(delivery("a", desktop(Bob), TO_BOB)))
+        .without(&Event::Received(delivery("a", phone(Bob), TO_BOB)))
+        .expect(&[AccessAfterRevocation])
+        .without(&archived("a", TO_BOB, "a"))
+        .expect(&[]);
+}
+
+#[test]
+fn block_may_discard_only_messages_from_its_own_round() {
+    Script::one_message(TO_BOB)
+        .revocation(Revocation::Block { user: Alice, by: Bob }, 20, 30)
+        .without(&archived("a", TO_BOB, "a"))
+        .expect(&[])
+        .at(15, Event::Checkpoint)
+        .expect(&[LostMessage]);
+}
+
+#[test]
+fn standalone_nodes_need_not_deliver_but_must_archive() {
+    Script::one_message(TO_BOB)
+        .fault(Fault::ClusteringDisabled, 5, 15)
+        .without(&Event::Received(delivery("a", phone(Bob), TO_BOB)))
+        .expect(&[])
+        .without(&archived("a", TO_BOB, "a"))
+        .expect(&[LostMessage]);
+}

@@ -1,0 +1,444 @@
+//! The behaviour of a modern chat app, without I/O.
+//!
+//! A new session fetches the roster and block list, enables carbons, sends presence, joins its rooms and catches up
+//! from each archive. From then on it relies on the server's pushes and never polls, so whatever the server fails to
+//! send stays visible to the checker.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::Result;
+use fastrand::Rng;
+use protocol::{Element, ns};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    RETRY_INTERVAL,
+    cache::Cache,
+    catch_up::Cursor,
+    session::{Outgoing, Session},
+    xml,
+};
+use crate::{
+    DOMAIN, Recorder, Room, User,
+    cast::{Device, Entity, Resource},
+    history::{Event, Subject, View},
+};
+
+/// An unanswered task is repeated after this time, which is also the keepalive interval.
+const TASK_TIMEOUT: Duration = Duration::from_secs(8);
+
+pub(crate) struct App {
+    /// Whether the user is chatting and changing things. An inactive device stays online.
+    pub(crate) is_active: bool,
+    /// Makes the device log out and in again.
+    pub(crate) needs_new_session: bool,
+    pub(crate) status: String,
+    pub(crate) cache: Cache,
+    device: Device,
+    recorder: Recorder,
+    rng: Rng,
+    is_connected: bool,
+    session: Session,
+    /// Messages that wait for a session or a room join.
+    outbox: Vec<Outgoing>,
+    cursors: BTreeMap<Entity, Cursor>,
+    tasks: BTreeMap<Task, Attempt>,
+    requests: BTreeMap<String, oneshot::Sender<Element>>,
+}
+
+/// A request that is repeated until it succeeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    FetchRoster,
+    FetchBlockList,
+    EnableCarbons,
+    EnablePush,
+    Join(Room),
+    CatchUp(Entity),
+    /// Never finishes.
+    Keepalive,
+}
+
+struct Attempt {
+    /// Responses to earlier attempts are ignored.
+    id: String,
+    next: Instant,
+}
+
+impl App {
+    /// Results with this `queryid` are recorded as the archive's final state, not as deliveries.
+    pub(crate) const AUDIT: &str = "audit";
+
+    pub(super) fn new(device: Device, recorder: Recorder, rng: Rng) -> Self {
+        Self {
+            is_active: false,
+            needs_new_session: false,
+            status: "online".to_owned(),
+            cache: Cache::default(),
+            device,
+            recorder,
+            rng,
+            is_connected: false,
+            session: Session::default(),
+            outbox: Vec::new(),
+            cursors: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            requests: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the device is online and has finished its initial sync.
+    pub(crate) fn is_synchronised(&self) -> bool {
+        self.is_connected
+            && !self.needs_new_session
+            && self.outbox.is_empty()
+            && self.tasks.keys().all(|task| *task == Task::Keepalive)
+    }
+
+    pub(super) fn start_session(&mut self, resumption_id: String) {
+        self.session = Session::new(resumption_id);
+        self.is_connected = true;
+        self.needs_new_session = false;
+        self.cache = Cache::default();
+        for cursor in self.cursors.values_mut() {
+            cursor.is_caught_up = false;
+        }
+
+        self.tasks.clear();
+        for task in [
+            Task::FetchRoster,
+            Task::FetchBlockList,
+            Task::EnableCarbons,
+            Task::Keepalive,
+        ] {
+            self.schedule(task, Duration::ZERO);
+        }
+        if self.device.resource == Resource::Phone {
+            self.schedule(Task::EnablePush, Duration::ZERO);
+        }
+        self.run_tasks();
+        self.send(&xml::presence(&self.status));
+
+        for room in Room::ALL {
+            if room.members().contains(&self.device.user) {
+                self.schedule(Task::Join(room), Duration::ZERO);
+            } else {
+                // If the room wrongly admits this device, the checker sees its messages as leaks.
+                self.send(&xml::join(room, self.device));
+                self.probe_archive(room);
+            }
+        }
+    }
+
+    pub(super) fn resume_request(&self) -> Option<Element> {
+        self.session.resume_request()
+    }
+
+    /// Handles `<resumed/>` or `<failed/>`, and returns whether the session continues.
+    pub(super) fn on_resume_response(&mut self, response: &Element) -> Result<bool> {
+        self.on_ack(response)?;
+        if response.name != "resumed" {
+            self.end_session();
+            return Ok(false);
+        }
+
+        self.is_connected = true;
+        self.session.retransmit();
+        for message in self.session.unacknowledged_messages() {
+            self.record_sent(message);
+        }
+        Ok(true)
+    }
+
+    pub(super) fn on_disconnect(&mut self) {
+        self.is_connected = false;
+    }
+
+    /// Gives up the session, unless a message is in flight: G3 covers resends only after a broken stream.
+    pub(super) fn try_log_out(&mut self) -> bool {
+        let is_idle = self.session.unacknowledged_messages().next().is_none();
+        if is_idle {
+            self.end_session();
+        }
+        is_idle
+    }
+
+    fn end_session(&mut self) {
+        let session = std::mem::take(&mut self.session);
+        self.outbox.splice(..0, session.unacknowledged_messages().cloned());
+        self.requests.clear();
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.run_tasks();
+        if self.is_active {
+            self.act();
+        }
+
+        for message in std::mem::take(&mut self.outbox) {
+            if matches!(message.to, Entity::Room(room) if self.tasks.contains_key(&Task::Join(room))) {
+                self.outbox.push(message);
+            } else {
+                self.transmit(message);
+            }
+        }
+    }
+
+    /// Sends about two messages a second, and changes something every three seconds.
+    fn act(&mut self) {
+        let user = self.device.user;
+        let id = self.next_id();
+        let stranger = format!("stranger{}@{DOMAIN}", self.rng.u8(..4));
+        let change = match self.rng.u8(..120) {
+            0 => {
+                self.status.clone_from(&id);
+                xml::presence(&self.status)
+            }
+            1 => xml::set_roster_name(&stranger, &id),
+            2 => xml::set_blocked(&stranger, self.rng.bool()),
+            3 => xml::publish_nickname(&id),
+            4..28 => {
+                let others = User::ALL.into_iter().filter(|other| *other != user).map(Entity::User);
+                let joined = user.rooms().filter(|room| !self.tasks.contains_key(&Task::Join(*room)));
+                let recipients: Vec<_> = others.chain(joined.map(Entity::Room)).collect();
+                self.outbox
+                    .extend(self.rng.choice(recipients).map(|to| Outgoing { id, to }));
+                return;
+            }
+            _ => return,
+        };
+        self.send(&change.attr("id", id));
+    }
+
+    fn schedule(&mut self, task: Task, delay: Duration) -> String {
+        let id = self.next_id();
+        self.tasks.insert(
+            task,
+            Attempt {
+                id: id.clone(),
+                next: Instant::now() + delay,
+            },
+        );
+        id
+    }
+
+    fn run_tasks(&mut self) {
+        let now = Instant::now();
+        while let Some((&task, _)) = self.tasks.iter().find(|(_, attempt)| attempt.next <= now) {
+            let id = self.schedule(task, TASK_TIMEOUT);
+            let stanza = match task {
+                Task::FetchRoster => xml::get_roster(),
+                Task::FetchBlockList => xml::get_block_list(),
+                Task::EnableCarbons => xml::set(Element::new("enable", ns::CARBONS)),
+                Task::EnablePush => xml::enable_push(),
+                Task::Join(room) => xml::join(room, self.device),
+                Task::CatchUp(archive) => xml::query_archive(archive, &id, self.cursor(archive).after()),
+                Task::Keepalive => xml::get(Element::new("ping", ns::PING)).attr("to", DOMAIN),
+            };
+            self.send(&stanza.attr("id", id));
+        }
+    }
+
+    /// Sends an IQ for the workload, unless the device is offline.
+    pub(super) fn request(&mut self, iq: Element) -> Option<oneshot::Receiver<Element>> {
+        if !self.is_connected {
+            return None;
+        }
+        let id = self.next_id();
+        self.send(&iq.attr("id", &id));
+        let (sender, receiver) = oneshot::channel();
+        self.requests.insert(id, sender);
+        Some(receiver)
+    }
+
+    pub(crate) fn send(&mut self, stanza: &Element) {
+        self.session.send(stanza, None);
+    }
+
+    pub(super) fn take_output(&mut self) -> String {
+        self.session.take_output()
+    }
+
+    pub(super) fn receive(&mut self, element: Element) -> Result<()> {
+        if element.ns == ns::CLIENT {
+            self.session.count_received();
+        }
+        match (element.name.as_str(), element.get("type")) {
+            ("a", _) => self.on_ack(&element)?,
+            ("r", _) => self.session.send_ack(),
+            ("message", Some("error")) => self.on_bounce(&element),
+            ("message", _) => self.on_message(&element),
+            ("iq", Some("result" | "error")) | ("presence", Some("error")) => self.on_response(element),
+            ("iq", _) => self.on_request(&element),
+            ("presence", _) => self.on_presence(&element),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_ack(&mut self, ack: &Element) -> Result<()> {
+        let Some(handled) = ack.get("h") else { return Ok(()) };
+        for message in self.session.acknowledge(handled)? {
+            self.recorder.record(Event::Acknowledged(message.id));
+        }
+        Ok(())
+    }
+
+    fn on_bounce(&mut self, bounce: &Element) {
+        // XEP-0280 §6.1: this may be a carbon of another device's bounce.
+        if bounce.find("received", ns::CARBONS).is_some() {
+            return;
+        }
+        let id = bounce.get("id").unwrap_or_default().to_owned();
+        let reason = xml::descend(bounce, &["error"]).map(xml::describe);
+        self.recorder.record(Event::Bounced(id, reason.unwrap_or_default()));
+
+        // XEP-0045 §7.4: the room does not consider this device an occupant.
+        if let Some(room) = Room::from_jid(xml::sender(bounce).0)
+            && xml::descend(bounce, &["error", "not-acceptable"]).is_some()
+        {
+            self.rejoin(room);
+        }
+    }
+
+    fn on_message(&mut self, message: &Element) {
+        if let Some(event) = message.find("event", ns::PUBSUB_EVENT) {
+            let publisher = User::from_jid(xml::sender(message).0).unwrap_or(self.device.user);
+            self.cache.apply_push(publisher, event);
+        }
+        let Some(delivery) = xml::delivery(message, self.device) else {
+            return;
+        };
+
+        if message.find("result", ns::MAM).and_then(|result| result.get("queryid")) == Some(Self::AUDIT) {
+            self.recorder.record(Event::Archived {
+                archive: delivery.archive,
+                stanza_id: delivery.stanza_id.unwrap_or_default(),
+                message: delivery.message,
+            });
+            return;
+        }
+        if let Some(stanza_id) = &delivery.stanza_id {
+            self.cursor(delivery.archive).advance(stanza_id, delivery.path);
+        }
+        self.recorder.record(Event::Received(delivery));
+    }
+
+    fn on_response(&mut self, response: Element) {
+        let id = response.get("id").unwrap_or_default();
+        if let Some(requester) = self.requests.remove(id) {
+            // The requester may have timed out.
+            let _ = requester.send(response);
+            return;
+        }
+        let Some((&task, _)) = self.tasks.iter().find(|(_, attempt)| attempt.id == id) else {
+            return;
+        };
+
+        if let Some(error) = xml::descend(&response, &["error"]) {
+            self.on_task_error(task, error);
+            return;
+        }
+
+        self.tasks.remove(&task);
+        let user = self.device.user;
+        match task {
+            Task::FetchRoster => self.cache.replace(Subject::Roster(user), xml::view(&response)),
+            Task::FetchBlockList => self.cache.replace(Subject::BlockList(user), xml::view(&response)),
+            // Catching up any earlier would leave a gap before the first carbon.
+            Task::EnableCarbons => _ = self.schedule(Task::CatchUp(Entity::User(user)), Duration::ZERO),
+            Task::CatchUp(archive) if xml::is_last_page(&response) => self.cursor(archive).is_caught_up = true,
+            Task::CatchUp(_) => _ = self.schedule(task, Duration::ZERO),
+            Task::Keepalive => _ = self.schedule(task, TASK_TIMEOUT),
+            Task::EnablePush | Task::Join(_) => {}
+        }
+    }
+
+    fn on_task_error(&mut self, task: Task, error: &Element) {
+        let description = format!("{task:?}: {}", xml::describe(error));
+        self.recorder.record(Event::RequestFailed(self.device, description));
+        self.schedule(task, RETRY_INTERVAL);
+
+        let has_condition = |name| error.find(name, ns::STANZA_ERRORS).is_some();
+        match task {
+            Task::CatchUp(archive) if has_condition("item-not-found") => {
+                self.cursor(archive).rewind();
+                self.schedule(task, Duration::ZERO);
+            }
+            // A banned user also tries to read and post without joining.
+            Task::Join(room) if has_condition("forbidden") && self.is_active => {
+                self.probe_archive(room);
+                let id = self.next_id();
+                self.transmit(Outgoing {
+                    id,
+                    to: Entity::Room(room),
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Queries an archive that the server should refuse.
+    fn probe_archive(&mut self, room: Room) {
+        let id = self.next_id();
+        let archive = Entity::Room(room);
+        let query = xml::query_archive(archive, &id, self.cursor(archive).after());
+        self.send(&query.attr("id", id));
+    }
+
+    fn on_request(&mut self, request: &Element) {
+        let mut response = Element::new("iq", ns::CLIENT)
+            .attr("type", "result")
+            .maybe_attr("id", request.get("id"))
+            .maybe_attr("to", request.get("from"));
+        for payload in request.elements() {
+            self.cache.apply_push(self.device.user, payload);
+            if payload.ns == ns::DISCO_INFO {
+                response = response.child(xml::capabilities().to_element().maybe_attr("node", payload.get("node")));
+            }
+        }
+        self.send(&response);
+    }
+
+    fn on_presence(&mut self, presence: &Element) {
+        self.cache.apply_presence(presence);
+        let (bare, nickname) = xml::sender(presence);
+        let is_own = nickname == Some(&format!("{:?}", self.device));
+        match (presence.get("type"), Room::from_jid(bare)) {
+            (Some("subscribe"), _) => self.send(&xml::subscription("subscribed", bare)),
+            (Some("unavailable"), Some(room)) if is_own => self.rejoin(room),
+            (None, Some(room)) if is_own && self.tasks.remove(&Task::Join(room)).is_some() => {
+                self.schedule(Task::CatchUp(Entity::Room(room)), Duration::ZERO);
+            }
+            _ => {}
+        }
+    }
+
+    fn rejoin(&mut self, room: Room) {
+        self.cache.replace(Subject::Occupants(room), View::new());
+        self.cursor(Entity::Room(room)).is_caught_up = false;
+        self.tasks.remove(&Task::CatchUp(Entity::Room(room)));
+        self.schedule(Task::Join(room), RETRY_INTERVAL);
+    }
+
+    fn cursor(&mut self, archive: Entity) -> &mut Cursor {
+        self.cursors.entry(archive).or_default()
+    }
+
+    fn transmit(&mut self, message: Outgoing) {
+        self.record_sent(&message);
+        self.session.send(&xml::message(&message.id, message.to), Some(message));
+    }
+
+    fn record_sent(&self, message: &Outgoing) {
+        self.recorder.record(Event::Sent {
+            message: message.id.clone(),
+            from: self.device,
+            to: message.to,
+        });
+    }
+
+    fn next_id(&mut self) -> String {
+        std::iter::repeat_with(|| self.rng.alphanumeric()).take(10).collect()
+    }
+}

@@ -1,0 +1,67 @@
+//! What a device believes about presence, rosters, block lists, PEP items and occupants.
+
+use std::collections::BTreeMap;
+
+use protocol::{Element, ns};
+
+use super::xml;
+use crate::{
+    Room, User,
+    history::{Subject, View},
+};
+
+/// Built only from what the server has sent in the current session.
+#[derive(Default)]
+pub(crate) struct Cache {
+    views: BTreeMap<Subject, View>,
+}
+
+impl Cache {
+    pub(crate) fn view(&self, subject: Subject) -> View {
+        self.views.get(&subject).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn replace(&mut self, subject: Subject, view: View) {
+        self.views.insert(subject, view);
+    }
+
+    pub(super) fn apply_presence(&mut self, presence: &Element) {
+        let (bare, resource) = xml::sender(presence);
+        let (subject, value) = match (User::from_jid(bare), Room::from_jid(bare)) {
+            (Some(user), _) => (
+                Subject::Presence(user),
+                xml::descend(presence, &["status"]).map(Element::own_text),
+            ),
+            (_, Some(room)) => (Subject::Occupants(room), None),
+            _ => return,
+        };
+
+        let view = self.views.entry(subject).or_default();
+        match (presence.get("type"), resource) {
+            (None, Some(resource)) => _ = view.insert(resource.to_owned(), value.unwrap_or_default()),
+            (Some("unavailable"), Some(resource)) => _ = view.remove(resource),
+            (Some("unavailable"), None) => view.clear(),
+            _ => {}
+        }
+    }
+
+    /// Applies a roster push, a block list push or a PEP notification that concerns `user`.
+    pub(super) fn apply_push(&mut self, user: User, payload: &Element) {
+        let subject = match payload.ns.as_str() {
+            ns::ROSTER => Subject::Roster(user),
+            ns::BLOCKING => Subject::BlockList(user),
+            ns::PUBSUB_EVENT => Subject::Pep(user),
+            _ => return,
+        };
+
+        let view = self.views.entry(subject).or_default();
+        for item in xml::items(payload) {
+            let (key, value) = xml::entry(item);
+            if payload.name == "unblock" || item.get("subscription") == Some("remove") {
+                view.remove(&key);
+            } else {
+                view.insert(key, value);
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Where a device continues reading an archive (XEP-0313).
+
+use crate::history::Path;
+
+/// The stanza IDs that a device has seen from one archive. Like real apps, it trusts that it has everything before the
+/// latest one, so a gap in the server's stream stays a gap.
+#[derive(Default)]
+pub(super) struct Cursor {
+    seen: Vec<String>,
+    /// Until the catch-up finishes, a live message must not move the cursor past the pages still to be fetched.
+    pub(super) is_caught_up: bool,
+}
+
+impl Cursor {
+    pub(super) fn advance(&mut self, stanza_id: &str, path: Path) {
+        if self.is_caught_up || path == Path::CatchUp {
+            self.seen.push(stanza_id.to_owned());
+        }
+    }
+
+    pub(super) fn after(&self) -> Option<&str> {
+        self.seen.last().map(String::as_str)
+    }
+
+    /// Falls back to the previous ID, because the latest belongs to a message that was never committed.
+    pub(super) fn rewind(&mut self) {
+        self.seen.pop();
+    }
+}

@@ -1,0 +1,177 @@
+//! A model client: one task per device, which keeps an [`App`] connected.
+
+mod app;
+mod cache;
+mod catch_up;
+mod connection;
+mod session;
+pub(crate) mod xml;
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fastrand::Rng;
+use parking_lot::{Mutex, MutexGuard};
+use protocol::Element;
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+};
+
+use crate::{
+    Connector, Node, Recorder,
+    cast::{Device, Resource},
+    history::Event,
+};
+pub(crate) use app::App;
+use connection::Connection;
+
+const TICK: Duration = Duration::from_millis(100);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than any scheduled pause, so that streams survive one unless the server ends them.
+const READ_TIMEOUT: Duration = Duration::from_secs(25);
+/// A phone leaves, and later returns, after this many ticks on average.
+const PHONE_TICKS: u32 = 50;
+
+/// A running device. It stops when dropped.
+pub(crate) struct Client {
+    app: Arc<Mutex<App>>,
+    task: JoinHandle<()>,
+}
+
+impl Client {
+    pub(crate) fn start(device: Device, connector: impl Connector, recorder: &Recorder, mut rng: Rng) -> Self {
+        let app = Arc::new(Mutex::new(App::new(device, recorder.clone(), rng.fork())));
+        let driver = Driver {
+            device,
+            connector,
+            app: Arc::clone(&app),
+            recorder: recorder.clone(),
+            rng,
+        };
+        Self {
+            app,
+            task: tokio::spawn(driver.run()),
+        }
+    }
+
+    pub(crate) fn app(&self) -> MutexGuard<'_, App> {
+        self.app.lock()
+    }
+
+    /// Sends an IQ once. Fails if the device is offline, the response is an error, or none arrives in time.
+    pub(crate) async fn request(&self, iq: Element, limit: Duration) -> Result<Element> {
+        let pending = self.app().request(iq).context("the device is offline")?;
+        let response = timeout(limit, pending).await?.context("the session ended")?;
+        ensure!(response.get("type") == Some("result"), "{}", response.to_xml());
+        Ok(response)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Driver<C> {
+    device: Device,
+    connector: C,
+    app: Arc<Mutex<App>>,
+    recorder: Recorder,
+    rng: Rng,
+}
+
+impl<C: Connector> Driver<C> {
+    async fn run(mut self) {
+        // A user's devices start on different nodes. After that, a load balancer picks one at random.
+        let nodes = self.connector.nodes();
+        let mut node = (self.device.user as usize + self.device.resource as usize) % nodes + 1;
+        loop {
+            match timeout(LOGIN_TIMEOUT, self.log_in(node))
+                .await
+                .context("timeout")
+                .flatten()
+            {
+                Ok(connection) => self.stay_online(connection, node).await,
+                Err(error) => self
+                    .recorder
+                    .record(Event::LoginFailed(self.device, node, format!("{error:#}"))),
+            }
+            sleep(RETRY_INTERVAL).await;
+            node = self.rng.usize(1..=nodes);
+        }
+    }
+
+    /// Resumes the previous session if possible, and otherwise starts a new one.
+    async fn log_in(&self, node: Node) -> Result<Connection<C::Stream>> {
+        let mut connection = Connection::authenticate(self.connector.connect(node).await?, self.device.user).await?;
+
+        let resume = self.app.lock().resume_request();
+        if let Some(resume) = resume {
+            let response = connection.exchange(&resume).await?;
+            if self.app.lock().on_resume_response(&response)? {
+                self.recorder.record(Event::Resumed(self.device, node));
+                return Ok(connection);
+            }
+        }
+
+        let resumption_id = connection.bind(self.device).await?;
+        self.recorder.record(Event::LoggedIn(self.device, node));
+        self.app.lock().start_session(resumption_id);
+        Ok(connection)
+    }
+
+    async fn stay_online(&mut self, connection: Connection<C::Stream>, node: Node) {
+        let outcome = self.serve(connection).await;
+        self.app.lock().on_disconnect();
+        if let Err(error) = outcome {
+            self.recorder
+                .record(Event::Disconnected(self.device, node, format!("{error:#}")));
+            return;
+        }
+
+        self.recorder.record(Event::Left(self.device));
+        while self.app.lock().is_active && self.rng.u32(..PHONE_TICKS) != 0 {
+            sleep(TICK).await;
+        }
+    }
+
+    /// Returns `Ok` when the device leaves by choice.
+    async fn serve(&mut self, mut connection: Connection<C::Stream>) -> Result<()> {
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last_read = Instant::now();
+        let logs_out = loop {
+            tokio::select! {
+                biased;
+                element = connection.read() => {
+                    last_read = Instant::now();
+                    self.app.lock().receive(element?)?;
+                }
+                _ = ticks.tick() => {
+                    if last_read.elapsed() > READ_TIMEOUT {
+                        bail!("read timeout");
+                    }
+                    let may_leave = self.device.resource == Resource::Phone && self.app.lock().is_active;
+                    if may_leave && self.rng.u32(..PHONE_TICKS) == 0 {
+                        // Otherwise the connection just drops, and the session hibernates.
+                        break self.rng.bool();
+                    }
+                    if self.app.lock().needs_new_session {
+                        break true;
+                    }
+                    self.app.lock().tick();
+                }
+            }
+            let output = self.app.lock().take_output();
+            connection.write(&output).await?;
+        };
+
+        if logs_out && self.app.lock().try_log_out() {
+            connection.write("</stream:stream>").await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! Stream management (XEP-0198): counters, the unacknowledged queue and resumption.
+
+use std::collections::VecDeque;
+
+use anyhow::{Context as _, Result};
+use protocol::{Element, ns};
+
+use crate::{cast::Entity, history::MessageId};
+
+/// A chat message that the app resends, across sessions if necessary, until the server acknowledges it.
+#[derive(Clone)]
+pub(super) struct Outgoing {
+    pub(super) id: MessageId,
+    pub(super) to: Entity,
+}
+
+/// The default value stands for "no session": it cannot be resumed, and its output is never written.
+#[derive(Default)]
+pub(super) struct Session {
+    resumption_id: Option<String>,
+    received: usize,
+    acknowledged: usize,
+    unacknowledged: VecDeque<(String, Option<Outgoing>)>,
+    output: String,
+    needs_ack: bool,
+}
+
+impl Session {
+    pub(super) fn new(resumption_id: String) -> Self {
+        Self {
+            resumption_id: Some(resumption_id),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn send(&mut self, stanza: &Element, message: Option<Outgoing>) {
+        let xml = stanza.to_xml();
+        self.output += &xml;
+        self.unacknowledged.push_back((xml, message));
+        self.needs_ack = true;
+    }
+
+    pub(super) fn take_output(&mut self) -> String {
+        if std::mem::take(&mut self.needs_ack) {
+            self.output += &Element::new("r", ns::STREAM_MANAGEMENT).to_xml();
+        }
+        std::mem::take(&mut self.output)
+    }
+
+    pub(super) fn count_received(&mut self) {
+        self.received += 1;
+    }
+
+    pub(super) fn send_ack(&mut self) {
+        self.output += &self.with_count("a").to_xml();
+    }
+
+    /// Applies the server's `h` attribute, and returns the messages that it newly covers.
+    pub(super) fn acknowledge(&mut self, handled: &str) -> Result<Vec<Outgoing>> {
+        let count = handled.parse::<usize>()?.checked_sub(self.acknowledged);
+        let count = count
+            .filter(|count| *count <= self.unacknowledged.len())
+            .with_context(|| format!("impossible acknowledgement h={handled} after h={}", self.acknowledged))?;
+        self.acknowledged += count;
+        Ok(self
+            .unacknowledged
+            .drain(..count)
+            .filter_map(|(_, message)| message)
+            .collect())
+    }
+
+    pub(super) fn resume_request(&self) -> Option<Element> {
+        Some(self.with_count("resume").attr("previd", self.resumption_id.as_ref()?))
+    }
+
+    /// Queues all unacknowledged stanzas again after a resumption (XEP-0198 §5).
+    pub(super) fn retransmit(&mut self) {
+        self.output = self.unacknowledged.iter().map(|(xml, _)| xml.as_str()).collect();
+        self.needs_ack = true;
+    }
+
+    pub(super) fn unacknowledged_messages(&self) -> impl Iterator<Item = &Outgoing> {
+        self.unacknowledged.iter().filter_map(|(_, message)| message.as_ref())
+    }
+
+    fn with_count(&self, name: &str) -> Element {
+        Element::new(name, ns::STREAM_MANAGEMENT).attr("h", self.received.to_string())
+    }
+}

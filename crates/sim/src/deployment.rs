@@ -1,0 +1,62 @@
+//! The interface between the workload and the servers under test.
+
+use std::io;
+
+use anyhow::Result;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::{Fault, Node, Room, User};
+
+/// A running cluster with an empty database. Errors abort the run, unless stated otherwise.
+pub trait Deployment {
+    /// Starts a fault.
+    fn inject(&mut self, fault: Fault) -> impl Future<Output = Result<()>>;
+
+    /// Ends a fault, without waiting for the cluster to recover.
+    fn heal(&mut self, fault: Fault) -> impl Future<Output = Result<()>>;
+
+    /// Waits until every node is a cluster member and the database has a synchronous standby again.
+    fn recover(&mut self) -> impl Future<Output = Result<()>>;
+
+    /// Runs an administrative command. Account commands must be idempotent, because they are retried after an error.
+    fn administer(&mut self, node: Node, command: Command) -> impl Future<Output = Result<()>>;
+
+    /// Returns all `message.sent` and `room.message` events since the deployment started.
+    fn read_feed(&mut self) -> impl Future<Output = Result<Vec<FeedEvent>>>;
+}
+
+/// Opens client connections.
+pub trait Connector: Clone + Send + Sync + 'static {
+    /// A byte stream on which the server offers SASL PLAIN.
+    type Stream: AsyncRead + AsyncWrite + Send + Unpin;
+
+    /// The cluster size.
+    fn nodes(&self) -> usize;
+
+    /// Connects to a node. The caller applies a timeout, and tries another node after an error.
+    fn connect(&self, node: Node) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+}
+
+/// An administrator's action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Command {
+    /// Creates an account with [`crate::PASSWORD`], even if the name belonged to a deleted one.
+    CreateAccount(User),
+    /// Deletes an account and its data.
+    DeleteAccount(User),
+    /// Locks an account.
+    Lock(User),
+    /// Unlocks an account.
+    Unlock(User),
+    /// Creates a room with the given owner.
+    CreateRoom(Room, User),
+}
+
+/// A message event from the integration feed.
+#[derive(Debug, Clone)]
+pub struct FeedEvent {
+    /// The event ID, which stays the same when the event is redelivered.
+    pub id: String,
+    /// The message body.
+    pub body: String,
+}

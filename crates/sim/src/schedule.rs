@@ -1,0 +1,217 @@
+//! Seeded fault schedules.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::cast::Revocation;
+
+/// A node number, starting at 1.
+pub type Node = usize;
+
+/// Something that goes wrong until it is healed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The process is killed. Healing restarts it.
+    Crash(Node),
+    /// The process shuts down gracefully. Healing restarts it.
+    Shutdown(Node),
+    /// The process is suspended, with its connections open.
+    Pause(Node),
+    /// The node cannot reach its peers, but still reaches its clients and the database.
+    Partition(Node),
+    /// The node reaches only its clients.
+    Isolation(Node),
+    /// Packets from the first node to the second are dropped.
+    OneWayLoss(Node, Node),
+    /// The node cannot reach the database.
+    DatabasePartition(Node),
+    /// The primary stops. Healing restarts it.
+    DatabaseOutage,
+    /// The primary is suspended, with its connections open.
+    DatabaseStall,
+    /// The primary is killed. Healing promotes the synchronous standby.
+    DatabaseFailover,
+    /// An administrator disables clustering. Healing enables it again.
+    ClusteringDisabled,
+}
+
+impl Fault {
+    /// One fault of every kind, on random nodes.
+    fn deck(nodes: usize, rng: &mut Rng) -> Vec<Self> {
+        let mut node = || rng.usize(1..=nodes);
+        let sender = node();
+        let mut deck = vec![
+            Self::Crash(node()),
+            Self::Shutdown(node()),
+            Self::Pause(node()),
+            Self::Partition(node()),
+            Self::Isolation(node()),
+            Self::OneWayLoss(sender, sender % nodes + 1),
+            Self::DatabasePartition(node()),
+            Self::DatabaseOutage,
+            Self::DatabaseStall,
+            Self::DatabaseFailover,
+            Self::ClusteringDisabled,
+        ];
+        rng.shuffle(&mut deck);
+        deck
+    }
+
+    /// The nodes that this fault may take out of service.
+    pub(crate) fn victims(self) -> Vec<Node> {
+        match self {
+            Self::Crash(node)
+            | Self::Shutdown(node)
+            | Self::Pause(node)
+            | Self::Partition(node)
+            | Self::Isolation(node)
+            | Self::DatabasePartition(node) => vec![node],
+            Self::OneWayLoss(from, to) => vec![from, to],
+            Self::DatabaseOutage | Self::DatabaseStall | Self::DatabaseFailover | Self::ClusteringDisabled => {
+                Vec::new()
+            }
+        }
+    }
+
+    /// Whether a running node may be unable to read the database.
+    pub(crate) fn cuts_database(self) -> bool {
+        match self {
+            Self::Isolation(_)
+            | Self::DatabasePartition(_)
+            | Self::DatabaseOutage
+            | Self::DatabaseStall
+            | Self::DatabaseFailover => true,
+            Self::Crash(_)
+            | Self::Shutdown(_)
+            | Self::Pause(_)
+            | Self::Partition(_)
+            | Self::OneWayLoss(..)
+            | Self::ClusteringDisabled => false,
+        }
+    }
+
+    /// Faults overlap only if they hit different processes. The clustering switch needs a healthy cluster.
+    fn can_overlap(self, other: Self) -> bool {
+        let victims = self.victims();
+        let both_hit_database = victims.is_empty() && other.victims().is_empty();
+        let share_a_node = other.victims().iter().any(|node| victims.contains(node));
+        !both_hit_database && !share_a_node && ![self, other].contains(&Self::ClusteringDisabled)
+    }
+}
+
+/// Faults and revocations under load, followed by recovery and a checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Round {
+    /// Sorted by their offset from the start of the round.
+    pub(crate) steps: Vec<(Duration, Step)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Inject(Fault),
+    Heal(Fault),
+    Revoke(Revocation),
+}
+
+impl Round {
+    /// A round with every kind of revocation and no faults.
+    #[must_use]
+    pub fn fault_free() -> Self {
+        let steps = Revocation::ALL.map(|revocation| (Duration::from_secs(10), Step::Revoke(revocation)));
+        Self { steps: steps.to_vec() }
+    }
+
+    /// An endless schedule for at least two nodes. Each kind of fault leads a round before any leads another.
+    pub fn random(nodes: usize, seed: u64) -> impl Iterator<Item = Self> {
+        let mut rng = Rng::with_seed(seed);
+        let mut deck = Vec::new();
+        std::iter::from_fn(move || {
+            if deck.is_empty() {
+                deck = Fault::deck(nodes, &mut rng);
+            }
+            let first = deck.pop()?;
+            let mut faults = vec![first];
+            if rng.bool() {
+                faults.extend(
+                    Fault::deck(nodes, &mut rng)
+                        .into_iter()
+                        .find(|other| first.can_overlap(*other)),
+                );
+            }
+            Some(Self::with_faults(&faults, &mut rng))
+        })
+    }
+
+    fn with_faults(faults: &[Fault], rng: &mut Rng) -> Self {
+        let mut steps = Vec::new();
+        let mut without_database = Duration::ZERO..Duration::ZERO;
+        for &fault in faults {
+            let start = Duration::from_millis(rng.u64(2_000..5_000));
+            let end = match fault {
+                // After all other faults, because a node cannot start without the database.
+                Fault::Crash(_) | Fault::Shutdown(_) if faults.len() > 1 => Duration::from_secs(17),
+                // From a hiccup that no lease notices to well past an expulsion.
+                _ => start + Duration::from_millis(rng.u64(500..12_000)),
+            };
+            steps.push((start, Step::Inject(fault)));
+            steps.push((end, Step::Heal(fault)));
+            if fault.cuts_database() && fault.victims().is_empty() {
+                without_database = start..end;
+            }
+        }
+
+        for revocation in Revocation::ALL {
+            let offset = Duration::from_millis(rng.u64(1_000..12_000));
+            // Steps run in sequence, so a revocation that waited for the database would prolong the outage.
+            if rng.bool() && !without_database.contains(&offset) {
+                steps.push((offset, Step::Revoke(revocation)));
+            }
+        }
+        steps.sort_by_key(|(offset, _)| *offset);
+        Self { steps }
+    }
+
+    /// The faults in this round.
+    #[must_use]
+    pub fn faults(&self) -> Vec<Fault> {
+        let injected = self.steps.iter().filter_map(|(_, step)| match step {
+            Step::Inject(fault) => Some(*fault),
+            Step::Heal(_) | Step::Revoke(_) => None,
+        });
+        injected.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seed_determines_the_schedule() {
+        let schedule = |seed| Round::random(3, seed).take(20).collect::<Vec<_>>();
+        assert_eq!(schedule(1), schedule(1));
+        assert_ne!(schedule(1), schedule(2));
+    }
+
+    #[test]
+    fn faults_overlap_but_all_heal_and_nodes_restart_with_a_database() {
+        let mut overlaps = 0;
+        for round in Round::random(3, 1).take(1_000) {
+            let mut active = Vec::new();
+            for (_, step) in &round.steps {
+                match *step {
+                    Step::Inject(fault) => active.push(fault),
+                    Step::Heal(fault) => active.retain(|other| *other != fault),
+                    Step::Revoke(_) => {}
+                }
+                if let Step::Heal(Fault::Crash(_) | Fault::Shutdown(_)) = step {
+                    assert!(!active.iter().any(|fault| fault.cuts_database()), "{round:?}");
+                }
+                overlaps += usize::from(active.len() > 1);
+            }
+            assert_eq!(active, [], "{round:?}");
+        }
+        assert!(overlaps > 100);
+    }
+}

@@ -1,0 +1,348 @@
+//! Runs rounds of load, faults and revocations.
+//!
+//! Each round ends with a healthy cluster and nothing in flight, so a violation can be attributed to that round's
+//! faults:
+//!
+//! 1. The devices chat while the round's steps run.
+//! 2. The cluster recovers, and the devices chat for long enough to test the revocations.
+//! 3. The devices fall silent, and all revocations are lifted.
+//! 4. Once deliveries and views have settled, or after 30 seconds, the views and a checkpoint are recorded.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use fastrand::Rng;
+use protocol::Element;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::{
+    Command, Connector, Deployment, Node, Recorder, Room, Round, User,
+    cast::{Device, Entity, Revocation},
+    checker,
+    client::{App, Client, xml},
+    history::{Event, Subject, View},
+    schedule::Step,
+};
+
+/// Load after recovery: the five seconds that G4 allows, and some time to observe the effect.
+const COOL_DOWN: Duration = Duration::from_secs(8);
+/// How long a recovered cluster may take to deliver everything and converge.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Short, because a request during a fault holds up the schedule.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const OWNER: User = User::Alice;
+
+/// Creates the accounts and rooms, runs the rounds, and finally records the archives and the event feed.
+///
+/// `seed` drives the clients' choices.
+///
+/// # Errors
+///
+/// Fails if the deployment does, or if a recovered cluster does not serve every device within 30 seconds.
+pub async fn run(
+    deployment: &mut impl Deployment,
+    connector: impl Connector,
+    rounds: impl IntoIterator<Item = Round>,
+    seed: u64,
+    recorder: &Recorder,
+) -> Result<()> {
+    let mut workload = Workload {
+        deployment,
+        connector,
+        recorder,
+        rng: Rng::with_seed(seed),
+        clients: BTreeMap::new(),
+    };
+    workload.set_up().await.context("cannot set up the workload")?;
+    for round in rounds {
+        workload
+            .run_round(&round)
+            .await
+            .with_context(|| format!("in the round with faults {:?}", round.faults()))?;
+    }
+    workload.audit().await.context("cannot read the final state")
+}
+
+struct Workload<'a, D, C> {
+    deployment: &'a mut D,
+    connector: C,
+    recorder: &'a Recorder,
+    rng: Rng,
+    clients: BTreeMap<Device, Client>,
+}
+
+impl<D: Deployment, C: Connector> Workload<'_, D, C> {
+    async fn set_up(&mut self) -> Result<()> {
+        self.create_account(OWNER).await?;
+        for room in Room::ALL {
+            self.deployment.administer(1, Command::CreateRoom(room, OWNER)).await?;
+        }
+        self.start_devices(OWNER);
+
+        for user in User::ALL.into_iter().filter(|user| *user != OWNER) {
+            self.create_account(user).await?;
+            for room in user.rooms() {
+                retry(async || self.request(OWNER, xml::set_affiliation(room, user, "member")).await).await?;
+            }
+            self.start_devices(user);
+        }
+        retry(async || self.ensure_synchronised()).await?;
+
+        for user in User::CONTACTS {
+            retry(async || self.request(user, xml::publish_nickname("initial")).await).await?;
+            for contact in User::CONTACTS.into_iter().filter(|contact| *contact != user) {
+                self.desktop(user)
+                    .app()
+                    .send(&xml::subscription("subscribe", &contact.jid()));
+            }
+        }
+        self.checkpoint().await
+    }
+
+    async fn create_account(&mut self, user: User) -> Result<()> {
+        self.deployment.administer(1, Command::CreateAccount(user)).await
+    }
+
+    fn start_devices(&mut self, user: User) {
+        for device in user.devices() {
+            let client = Client::start(device, self.connector.clone(), self.recorder, self.rng.fork());
+            self.clients.insert(device, client);
+        }
+    }
+
+    async fn run_round(&mut self, round: &Round) -> Result<()> {
+        let victims: Vec<_> = round.faults().iter().flat_map(|fault| fault.victims()).collect();
+        let admin_node = (1..=self.connector.nodes()).find(|node| !victims.contains(node));
+        let mut revocations = Vec::new();
+
+        self.set_active(true);
+        let started = Instant::now();
+        for &(offset, step) in &round.steps {
+            sleep_until(started + offset).await;
+            match step {
+                Step::Inject(fault) => {
+                    self.recorder.record(Event::Injected(fault));
+                    self.deployment.inject(fault).await?;
+                }
+                Step::Heal(fault) => {
+                    self.deployment.heal(fault).await?;
+                    self.recorder.record(Event::Healed(fault));
+                }
+                Step::Revoke(revocation) => {
+                    self.recorder.record(Event::Revoking(revocation));
+                    let is_confirmed = match admin_node {
+                        Some(node) => self.revoke(node, revocation).await.is_ok(),
+                        None => false,
+                    };
+                    revocations.push((revocation, is_confirmed));
+                }
+            }
+        }
+
+        self.deployment.recover().await?;
+        self.recorder.record(Event::Recovered);
+        for &(revocation, is_confirmed) in &revocations {
+            if !is_confirmed {
+                retry(async || self.revoke(1, revocation).await).await?;
+            }
+        }
+        sleep(COOL_DOWN).await;
+
+        self.set_active(false);
+        for (revocation, _) in revocations {
+            self.recorder.record(Event::Restoring(revocation));
+            retry(async || self.restore(revocation).await).await?;
+            self.recorder.record(Event::Restored(revocation));
+        }
+        self.checkpoint().await
+    }
+
+    fn set_active(&self, is_active: bool) {
+        for client in self.clients.values() {
+            client.app().is_active = is_active;
+        }
+    }
+
+    async fn revoke(&mut self, node: Node, revocation: Revocation) -> Result<()> {
+        match revocation {
+            Revocation::Lock(user) => self.deployment.administer(node, Command::Lock(user)).await?,
+            Revocation::Deletion(user) => self.deployment.administer(node, Command::DeleteAccount(user)).await?,
+            Revocation::Block { user, by } => self.request(by, xml::set_blocked(&user.jid(), true)).await?,
+            Revocation::Ban { user, room } => self.request(OWNER, xml::set_affiliation(room, user, "outcast")).await?,
+        }
+        self.recorder.record(Event::Revoked(revocation));
+        Ok(())
+    }
+
+    async fn restore(&mut self, revocation: Revocation) -> Result<()> {
+        match revocation {
+            Revocation::Lock(user) => self.deployment.administer(1, Command::Unlock(user)).await,
+            Revocation::Deletion(user) => {
+                // The name gets a new owner, with new devices.
+                self.clients.retain(|device, _| device.user != user);
+                self.create_account(user).await?;
+                self.start_devices(user);
+                Ok(())
+            }
+            Revocation::Block { user, by } => {
+                self.request(by, xml::set_blocked(&user.jid(), false)).await?;
+                // No specification replays the notifications that the block suppressed.
+                self.request(user, xml::publish_nickname("unblocked")).await
+            }
+            Revocation::Ban { user, room } => self.request(OWNER, xml::set_affiliation(room, user, "member")).await,
+        }
+    }
+
+    async fn checkpoint(&self) -> Result<()> {
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        let observations = loop {
+            sleep(POLL_INTERVAL).await;
+            let observations = self.observe().await;
+            if Instant::now() >= deadline || observations.as_ref().is_ok_and(|it| self.is_settled(it)) {
+                break observations?;
+            }
+        };
+
+        let is_settled = self.is_settled(&observations);
+        for observation in observations {
+            self.recorder.record(observation);
+        }
+        self.recorder.record(Event::Checkpoint);
+
+        // Otherwise a stale view would be blamed on the next round's faults as well.
+        if !is_settled {
+            for client in self.clients.values() {
+                client.app().needs_new_session = true;
+            }
+        }
+        retry(async || self.ensure_synchronised()).await
+    }
+
+    fn is_settled(&self, observations: &[Event]) -> bool {
+        let mut round = self.recorder.current_round();
+        round
+            .events
+            .extend(observations.iter().map(|event| (Duration::MAX, event.clone())));
+        checker::is_settled(&round)
+    }
+
+    /// Collects the authoritative views first, because the checker compares all later ones with those.
+    async fn observe(&self) -> Result<Vec<Event>> {
+        self.ensure_synchronised()?;
+        let mut observations = Vec::new();
+        let mut add = |subject, observer: &str, view: View| {
+            observations.push(Event::Observed {
+                subject,
+                observer: observer.to_owned(),
+                view,
+            });
+        };
+
+        for user in User::CONTACTS {
+            let statuses = user
+                .devices()
+                .map(|device| (format!("{device:?}"), self.clients[&device].app().status.clone()));
+            add(Subject::Presence(user), "the model", statuses.into());
+        }
+        for room in Room::ALL {
+            let devices = room.members().iter().flat_map(|user| user.devices());
+            add(
+                Subject::Occupants(room),
+                "the model",
+                devices.map(|it| (format!("{it:?}"), String::new())).collect(),
+            );
+        }
+
+        let contacts = self
+            .clients
+            .iter()
+            .filter(|(device, _)| User::CONTACTS.contains(&device.user));
+        for (device, client) in contacts.clone() {
+            let (roster, block_list, nickname) = tokio::try_join!(
+                client.request(xml::get_roster(), SETTLE_TIMEOUT),
+                client.request(xml::get_block_list(), SETTLE_TIMEOUT),
+                client.request(xml::get_nickname(), SETTLE_TIMEOUT),
+            )?;
+            let observer = format!("{device:?}'s node");
+            add(Subject::Roster(device.user), &observer, xml::view(&roster));
+            add(Subject::BlockList(device.user), &observer, xml::view(&block_list));
+            add(Subject::Pep(device.user), &observer, xml::view(&nickname));
+        }
+
+        for (device, client) in contacts {
+            let own = [Subject::Roster(device.user), Subject::BlockList(device.user)];
+            let followed = User::CONTACTS
+                .into_iter()
+                .flat_map(|user| [Subject::Presence(user), Subject::Pep(user)]);
+            for subject in followed.chain(own).chain(device.user.rooms().map(Subject::Occupants)) {
+                add(subject, &format!("{device:?}"), client.app().cache.view(subject));
+            }
+        }
+        Ok(observations)
+    }
+
+    fn ensure_synchronised(&self) -> Result<()> {
+        for (device, client) in &self.clients {
+            ensure!(
+                client.app().is_synchronised(),
+                "{device:?} cannot log in, join its rooms or catch up"
+            );
+        }
+        Ok(())
+    }
+
+    /// Reads the archives only now, so that a message lost in a later round than its own is still noticed.
+    async fn audit(&mut self) -> Result<()> {
+        for archive in User::ALL
+            .map(Entity::User)
+            .into_iter()
+            .chain(Room::ALL.map(Entity::Room))
+        {
+            let reader = self.desktop(archive.readers()[0]);
+            let mut after = None;
+            loop {
+                let query = xml::query_archive(archive, App::AUDIT, after.as_deref());
+                let page = reader.request(query, SETTLE_TIMEOUT).await?;
+                if xml::is_last_page(&page) {
+                    break;
+                }
+                after = Some(
+                    xml::descend(&page, &["fin", "set", "last"])
+                        .context("empty page")?
+                        .own_text(),
+                );
+            }
+        }
+
+        for event in self.deployment.read_feed().await? {
+            self.recorder.record(Event::Emitted {
+                event_id: event.id,
+                message: event.body,
+            });
+        }
+        Ok(())
+    }
+
+    async fn request(&self, user: User, iq: Element) -> Result<()> {
+        self.desktop(user).request(iq, REQUEST_TIMEOUT).await?;
+        Ok(())
+    }
+
+    fn desktop(&self, user: User) -> &Client {
+        let [desktop, _] = user.devices();
+        &self.clients[&desktop]
+    }
+}
+
+/// Repeats an idempotent action while devices reconnect to a healthy cluster.
+async fn retry(mut action: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let outcome = action().await;
+        if outcome.is_ok() || Instant::now() >= deadline {
+            return outcome;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
