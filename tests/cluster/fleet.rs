@@ -147,12 +147,16 @@ impl Fleet {
         for number in 1..=self.size() {
             self.server(number)?.signal(Signal::SIGTERM)?;
         }
-        for node in &mut self.nodes {
-            node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-                ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.wait())?.0),
-                other => other,
-            };
-        }
+        (1..=self.size()).try_for_each(|number| self.wait_for_exit(number))
+    }
+
+    /// Waits for a server that has been told to stop, whatever its exit status.
+    pub(crate) fn wait_for_exit(&mut self, number: usize) -> Result<()> {
+        let node = &mut self.nodes[number - 1];
+        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
+            ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.wait())?.0),
+            other => other,
+        };
         Ok(())
     }
 

@@ -12,12 +12,13 @@
 //! `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000), `HEARTH_CLUSTER_AWAY_SECS` (15),
 //! `HEARTH_CLUSTER_STARTS` (3), `HEARTH_CLUSTER_FLAP_SECS` (15), `HEARTH_CLUSTER_CUT_SECS` (15),
 //! `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2).
-//! `rooms.rs` and `room_acts.rs` have more. `HEARTH_CLUSTER_LOG` is the log level of the
+//! `rooms.rs`, `room_acts.rs` and `chaos/` have more. `HEARTH_CLUSTER_LOG` is the log level of the
 //! servers (info). A failed test prints where their logs are.
 
 mod acked_messages;
 mod allowed;
 mod bosh;
+mod chaos;
 mod clock;
 mod connections;
 mod copied_database;

@@ -64,10 +64,7 @@ impl Net {
         for (index, namespace) in servers.iter().enumerate() {
             plug_in(number, &switch, Peer::Server(index + 1), namespace)?;
         }
-        let network = Network {
-            enter_command: database_namespace.enter_command(),
-            address: IpAddr::V4(address(number, Database)),
-        };
+        let network = database_network(number, &database_namespace);
         Ok(Self {
             number,
             database: Server::start_in_network(Durability::Relaxed, network)?,
@@ -84,6 +81,11 @@ impl Net {
 
     pub(crate) fn database(&mut self) -> &mut Server {
         &mut self.database
+    }
+
+    /// Where further database servers can run. Port 5432 is taken.
+    pub(crate) fn database_network(&self) -> Network {
+        database_network(self.number, &self.database_namespace)
     }
 
     pub(crate) fn database_url(&self) -> String {
@@ -159,6 +161,13 @@ impl Net {
         mount.args(["mount", "--bind"]).arg(configuration);
         child::run(mount.arg("/etc/resolv.conf"), "")?;
         Ok(())
+    }
+}
+
+fn database_network(net: u8, namespace: &Namespace) -> Network {
+    Network {
+        enter_command: namespace.enter_command(),
+        address: IpAddr::V4(address(net, Database)),
     }
 }
 

@@ -35,6 +35,7 @@ cargo xtask test [FILTER]…   run the default tier, or its tests whose name, ex
 cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours;
                              without a FILTER, then fuzz
     --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
+cargo xtask soak chaos       check the delivery guarantees on a real cluster under random faults (crates/sim)
 cargo xtask soak fuzz [TARGET]…
                              fuzz all targets of crates/fuzz, or these, for ten minutes each
 cargo xtask cluster          run three servers on this machine as a cluster, with PostgreSQL and two accounts, until
