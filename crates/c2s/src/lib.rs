@@ -204,7 +204,9 @@ impl Server {
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
         let is_blocked = self.router.blocklist().refuses(&delivery.stanza);
         if is_blocked {
-            self.router.trace(&delivery.stanza, router::Step::BlockedByServer);
+            self.router
+                .tracer()
+                .trace(&delivery.stanza, router::Step::BlockedByServer);
         }
         if let (true, Some(row)) = (is_blocked, delivery.log_id) {
             self.router.discard_message(session, row);

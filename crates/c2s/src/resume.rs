@@ -351,7 +351,12 @@ pub(crate) async fn synchronize(
     };
     session.set_connected();
     let received = outbox.acknowledge(h)?.inspect(|delivery| session.confirm(delivery));
-    let received = received.inspect(|it| server.router.trace_delivery(session, it, router::Step::Acknowledged));
+    let received = received.inspect(|it| {
+        server
+            .router
+            .tracer()
+            .trace_delivery(session, it, router::Step::Acknowledged);
+    });
     let rows: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
     server.acknowledge(session, rows);
     let unacked = outbox.take();

@@ -24,7 +24,7 @@ impl Server {
     pub async fn stop(&self, timeout: Duration) {
         let end = Instant::now() + timeout;
         let deadline = end - timeout / RECORDS_PART;
-        let hand_over_secs = if self.router.has_other_nodes() {
+        let hand_over_secs = if self.router.forwarder().has_other_nodes() {
             self.settings().hand_over_secs
         } else {
             0
@@ -46,7 +46,7 @@ impl Server {
         while self.router.has_pending_transfers() && Instant::now() < transfers_deadline {
             sleep(BATCH_INTERVAL).await;
         }
-        self.router.close_all(&shutting_down());
+        self.router.session_table().close_all(&shutting_down());
         self.streams.close();
         if timeout_at(deadline, self.streams.wait()).await.is_err() {
             tracing::warn!(target: "c2s", streams = self.streams.len(), "some streams did not close in time");

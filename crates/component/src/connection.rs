@@ -179,10 +179,12 @@ impl Component {
                 "too many stanzas wait for this component",
             )
         };
-        let is_stranger = |sender: &&Jid| router.trust_of_server(sender) == Trust::RemoteStranger;
+        let is_stranger = |sender: &&Jid| router.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
         let permit = stanza.from.as_ref().filter(is_stranger).map(|sender| {
             let bytes = stanza.size().max(STANZA_BYTES_MIN);
-            let permit = self.remote.try_take(router.origin(sender).to_owned(), bytes);
+            let permit = self
+                .remote
+                .try_take(router.trust_policy().origin(sender).to_owned(), bytes);
             if matches!(permit, Err(Full::Share)) {
                 router.note_excess(sender, &REMOTE_WAITING);
             }
@@ -259,7 +261,7 @@ impl ComponentStream<'_> {
             Frame::Stanza(stanza) => self.stanza(stanza).await,
             Frame::Malformed(Malformed { stanza, error }) => {
                 if (stanza.from.as_ref()).is_some_and(|from| from.domain() == self.component.domain) {
-                    self.server.router.trace_malformed(&stanza, &error);
+                    self.server.router.tracer().trace_malformed(&stanza, &error);
                 }
                 self.stream.connection().refuse(&stanza, &error);
                 Ok(())

@@ -78,7 +78,9 @@ impl Server {
             self.tasks.spawn(Arc::clone(self).wait_for(domain.to_owned()));
         }
         outages.entry(domain.to_owned()).or_default().keep(stanza, retry_time)?;
-        self.router.trace_outgoing(stanza, router::Step::QueuedForComponent);
+        self.router
+            .tracer()
+            .trace_outgoing(stanza, router::Step::QueuedForComponent);
         Ok(())
     }
 

@@ -94,7 +94,7 @@ impl Server {
         let here = here.filter_map(|session| Some(Stanza::clone(&*session.presence()?).from(session.jid.clone())));
         let hosts = self.router.hosts().list().into_iter();
         let elsewhere = hosts
-            .flat_map(|host| self.router.remote_sessions_at(&host))
+            .flat_map(|host| self.router.session_table().remote_sessions_at(&host))
             .filter(|entry| entry.priority.is_some());
         let elsewhere = elsewhere.map(|entry| Stanza::presence(PresenceType::Available).from(entry.jid.clone()));
         let is_covered = |it: &Stanza| privileges.cover(self.router.hosts(), it.from.as_ref().map_or("", Jid::domain));

@@ -170,7 +170,7 @@ impl Server {
             .local()
             .zip(router.hosts().id(host))
             .ok_or(Condition::ItemNotFound)?;
-        let unavailable = |error| router.unavailable("looking up the account of a component", &error);
+        let unavailable = |error| router::unavailable("looking up the account of a component", &error);
         match accounts.find(host, name).await.map_err(unavailable)? {
             None => {
                 let no_password = Credentials::default();

@@ -140,7 +140,11 @@ impl Server {
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let component = self.connected.lock().get(domain).cloned();
         let pushed = component?.push(&self.router, stanza.clone());
-        Some(pushed.inspect(|()| self.router.trace_outgoing(stanza, router::Step::SentToComponent)))
+        Some(pushed.inspect(|()| {
+            self.router
+                .tracer()
+                .trace_outgoing(stanza, router::Step::SentToComponent);
+        }))
     }
 
     /// Closes the connection of a component to this node.
@@ -158,6 +162,6 @@ impl Server {
 
     fn tell(&self, node: u64, message: &Message<'_>) -> bool {
         let message = postcard::to_allocvec(message).expect("it has texts only");
-        self.router.send_to_service(node, NAME, &message)
+        self.router.forwarder().send_to_service(node, NAME, &message)
     }
 }

@@ -61,7 +61,10 @@ async fn host_info_answer(request: &Request) -> Answer {
     let mut info = host_info(request.cx.features());
     info.node = caps_node(request, &info)?;
     // Another server would send its multicasts here, where they are refused. Capabilities must match their hash.
-    if info.node.is_none() && request.sender.is_none() && request.cx.trust_of_server(request.from()).is_stranger() {
+    if info.node.is_none()
+        && request.sender.is_none()
+        && request.cx.trust_policy().trust_of_server(request.from()).is_stranger()
+    {
         info.features.retain(|feature| feature != ns::ADDRESSES);
     }
     Ok(Some(info.to_element()))

@@ -105,7 +105,7 @@ async fn index_messages((storage, settings): (Storage, LiveSettings)) -> Outcome
 }
 
 async fn trim_traces(router: Arc<Router>) -> Outcome {
-    router.trim_traces().await?;
+    router.tracer().trim_traces().await?;
     Ok(Done::quietly())
 }
 

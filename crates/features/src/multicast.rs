@@ -77,7 +77,7 @@ fn can_be_copied(kind: Kind) -> bool {
 fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
     // One stanza of a spammer would become many.
     let mut senders = flow.stanza.from.iter();
-    if flow.sender.is_none() && !senders.any(|from| cx.trust_of_server(from) == Trust::Trusted) {
+    if flow.sender.is_none() && !senders.any(|from| cx.trust_policy().trust_of_server(from) == Trust::Trusted) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only users of this server may name several recipients; send a stanza to each",

@@ -237,7 +237,7 @@ impl<'a> Searcher<'a> {
         let may_search = match session {
             Some(session) => !session.account.is_anonymous,
             // A room passes on what its occupants ask.
-            None => cx.trust_of_server(jid) == Trust::Trusted && !cx.is_relay(jid),
+            None => cx.trust_policy().trust_of_server(jid) == Trust::Trusted && !cx.trust_policy().is_relay(jid),
         };
         let refusal = || StanzaError::with_text(Condition::Forbidden, "only users with an account here may search");
         may_search

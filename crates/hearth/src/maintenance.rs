@@ -50,8 +50,8 @@ pub(crate) async fn check_database(
 
 /// Writes the traces of messages.
 pub(crate) async fn write_traces(router: Arc<router::Router>, stop: CancellationToken) {
-    stop.run_until_cancelled(router.write_traces()).await;
-    if let Err(error) = router.end_traces().await {
+    stop.run_until_cancelled(router.tracer().write_traces()).await;
+    if let Err(error) = router.tracer().end_traces().await {
         tracing::warn!(%error, "could not write the last traces of messages");
     }
 }

@@ -113,7 +113,7 @@ impl Statistics {
 
     async fn sample(self: Arc<Self>, is_last: bool) -> Outcome {
         let (since, highest) = &mut *self.unwritten.lock().await;
-        for (host, sessions) in self.router.sessions_by_host() {
+        for (host, sessions) in self.router.session_table().sessions_by_host() {
             let known = highest.entry(host).or_insert(0);
             *known = sessions.max(*known);
         }

@@ -190,7 +190,7 @@ impl Policy for Integrations {
         // The final recipient behind a room is not known yet. Only owners have hooks for messages.
         let may_match_later = case.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
-            && view.recipient().is_some_and(|to| router.is_relay(to))
+            && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
             && hooks.of_owners.has_for_sender(&case);
         (may_match_later || !hooks.matching(&case, || texts_of(case.action, view)).is_empty()) && is_written(view)
     }
@@ -416,9 +416,9 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
 
 /// The party that has a share of a hook. The users of a gateway have one each.
 fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
-    match router.trust_of_server(sender) {
+    match router.trust_policy().trust_of_server(sender) {
         Trust::Trusted => sender.bare_str(),
-        _ => router.origin(sender),
+        _ => router.trust_policy().origin(sender),
     }
 }
 

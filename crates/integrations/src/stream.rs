@@ -165,7 +165,7 @@ impl Integrations {
         }
         // An earlier event may still be on its way to the database, above all after an outage. A dead node soon leaves.
         let flushing = async {
-            while router.complete_log().await.is_err() {
+            while router.forwarder().complete_log().await.is_err() {
                 sleep(POLL_INTERVAL).await;
             }
         };

@@ -207,7 +207,7 @@ async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings
     let rooms = cx.storage().rooms();
     // Another server can invent creators.
     let created = match counts_by_domain(cx, creator) && !is_listed(creator, settings) {
-        true => rooms.count_created_at(cx.origin(creator)).await,
+        true => rooms.count_created_at(cx.trust_policy().origin(creator)).await,
         false => rooms.count_created(creator.bare_str()).await,
     };
     let created = created.map_err(|error| cx.unavailable("counting rooms", &error))?;

@@ -122,7 +122,7 @@ fn check_rules(
 
 /// Largest list for an asker, in bytes. Other servers close a stream that has a longer stanza.
 pub(crate) fn list_bytes_max(cx: &Context, asker: &Jid) -> usize {
-    match cx.trust_of_server(asker) {
+    match cx.trust_policy().trust_of_server(asker) {
         Trust::RemoteStranger => REMOTE_ANSWER_BYTES,
         _ => usize::MAX,
     }

@@ -267,8 +267,8 @@ fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
 /// has no affiliation.
 pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;
-    let is_remote = cx.trust_of_server(sender) == Trust::RemoteStranger;
-    (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.origin(sender))
+    let is_remote = cx.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
+    (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))
 }
 
 /// Time at which a message is deleted, in microseconds since 1970.

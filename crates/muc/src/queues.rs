@@ -131,7 +131,12 @@ pub(crate) async fn reserve(
         None => (node, NODE_SHARE_BYTES, &NODE_QUEUE),
     };
     // Errors of an honest server come in bursts when it restarts. And others may have filled the queue.
-    if may_wait && queue.budget(is_remote).used_by(&cx.origin(&sender).to_owned()) > share / 2 {
+    if may_wait
+        && queue
+            .budget(is_remote)
+            .used_by(&cx.trust_policy().origin(&sender).to_owned())
+            > share / 2
+    {
         cx.note_excess(&sender, limit);
     }
     if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
@@ -150,7 +155,7 @@ async fn take(
     bytes: usize,
     may_wait: bool,
 ) -> Option<Permit<String>> {
-    let origin = cx.origin(sender);
+    let origin = cx.trust_policy().origin(sender);
     let permit = budget.try_take(origin.to_owned(), bytes).ok();
     if permit.is_some() || !may_wait {
         return permit;

@@ -310,13 +310,13 @@ impl Rates {
     /// count for all rooms together, and also for owners.
     fn add_invitations<'a>(&'a self, costs: &mut Costs<'a>, traffic: &Traffic<'_>, invitees: &[&Jid]) {
         let (cx, origin) = (traffic.cx, traffic.origin());
-        if cx.trust_of_server(traffic.sender) == Trust::Trusted {
+        if cx.trust_policy().trust_of_server(traffic.sender) == Trust::Trusted {
             return;
         }
         let has_account = !counts_by_domain(cx, traffic.sender);
         let is_at_home = |invitee: &Jid| match has_account {
             true => cx.hosts().contains(invitee.domain()),
-            false => cx.origin(invitee) == origin,
+            false => cx.trust_policy().origin(invitee) == origin,
         };
         let at_home = invitees.iter().filter(|invitee| is_at_home(invitee)).count();
         let away = if has_account {
@@ -391,11 +391,12 @@ impl Traffic<'_> {
 
     /// Whether the sender is a component, or an administrator has named it. Other rooms send what anybody has written.
     fn is_trusted(&self) -> bool {
-        self.cx.trust_of_server(self.sender) == Trust::Trusted && !self.cx.is_relay(self.sender)
+        self.cx.trust_policy().trust_of_server(self.sender) == Trust::Trusted
+            && !self.cx.trust_policy().is_relay(self.sender)
     }
 
     fn origin(&self) -> &str {
-        self.cx.origin(self.sender)
+        self.cx.trust_policy().origin(self.sender)
     }
 }
 

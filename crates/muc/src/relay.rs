@@ -498,7 +498,7 @@ impl Relay {
             FilterResult::Continue => cx.send(stanza).await,
             FilterResult::Drop => {}
             FilterResult::Refuse(error) => {
-                self.cx.trace_refusal(&stanza, &error);
+                self.cx.tracer().trace_refusal(&stanza, &error);
                 if let Some(answer) = stanza.bounce(&error) {
                     self.cx.send(answer).await;
                 }

@@ -465,7 +465,7 @@ impl Service for Rooms {
             return Err(StanzaError::with_text(Condition::PolicyViolation, text));
         }
         if !is_running && counts_by_domain(cx, from) {
-            shared.rates.of_start(cx.origin(from)).pay(cx, from)?;
+            shared.rates.of_start(cx.trust_policy().origin(from)).pay(cx, from)?;
         }
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
         let entering = (is_join && is_remote(cx, from)).then(|| from.clone());

@@ -28,7 +28,7 @@ impl Standing {
         let is_member = privileges.affiliation == Affiliation::Member && room.affiliations.is_granted(sender);
         if privileges.affiliation >= Affiliation::Admin || privileges.role == Role::Moderator {
             Self::Moderator
-        } else if is_member || cx.trust_of_server(sender) == Trust::Trusted {
+        } else if is_member || cx.trust_policy().trust_of_server(sender) == Trust::Trusted {
             Self::Member
         } else if counts_by_domain(cx, sender) {
             Self::Stranger
@@ -40,7 +40,7 @@ impl Standing {
 
 /// Whether a sender can have any number of addresses: a user of another server, or a guest.
 pub(crate) fn counts_by_domain(cx: &Context, sender: &Jid) -> bool {
-    cx.trust_of_server(sender) == Trust::RemoteStranger
+    cx.trust_policy().trust_of_server(sender) == Trust::RemoteStranger
 }
 
 /// Whether an address is at this domain, or at one of its subdomains.

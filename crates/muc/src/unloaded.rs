@@ -24,7 +24,7 @@ pub(crate) async fn answer(cx: &Context, shared: &Shared, room: &Jid, stanza: &S
         Ok(Some(answers)) => answers,
         Ok(None) => return false,
         Err(error) => {
-            cx.trace_refusal(stanza, &error);
+            cx.tracer().trace_refusal(stanza, &error);
             stanza.bounce(&error).into_iter().collect()
         }
     };
@@ -53,7 +53,7 @@ async fn try_answer(
     };
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
     let payer = screening::accountable(&parsed, sender);
-    let permit = shared.loading.take(cx.origin(payer).to_owned(), 1).await;
+    let permit = shared.loading.take(cx.trust_policy().origin(payer).to_owned(), 1).await;
     // The room has lost its node, and the sender may be in it.
     let is_occupied = cx
         .storage()

@@ -139,7 +139,7 @@ pub(crate) fn send_to_remote(
     client: &Jid,
     capabilities: Capabilities,
 ) {
-    let Some(place) = engine.reserve_remote_client(cx.origin(client)) else {
+    let Some(place) = engine.reserve_remote_client(cx.trust_policy().origin(client)) else {
         return;
     };
     let (account, asked) = (account.clone(), client.clone());

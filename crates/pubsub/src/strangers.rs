@@ -108,13 +108,13 @@ impl Call<'_> {
     fn trust(&self, node: &Node) -> Trust {
         match &self.owner.account {
             _ if self.actor.is_owner || node.affiliation != Affiliation::None => Trust::Contact,
-            Some(account) => self.cx.trust(account, &self.actor.jid),
-            None => self.cx.trust_of_server(&self.actor.jid),
+            Some(account) => self.cx.trust_policy().trust(account, &self.actor.jid),
+            None => self.cx.trust_policy().trust_of_server(&self.actor.jid),
         }
     }
 
     fn origin(&self) -> &str {
-        self.cx.origin(&self.actor.jid)
+        self.cx.trust_policy().origin(&self.actor.jid)
     }
 
     /// Checks whether a stranger may add a subscription to the `count` that a node has.

@@ -31,7 +31,7 @@ use storage::StorageError;
 
 use crate::{
     Account, Context, Flow, Router, Session, Step, UndeliveredMessage, deliver::filter_received, must_see,
-    push::is_history, recent_recipients::RecentRecipients,
+    push::is_history, recent_recipients::RecentRecipients, unavailable,
 };
 
 /// Rooms of other servers and of components with which an account has registered.
@@ -108,7 +108,7 @@ impl Router {
         let stored = self.set_registration(&sender.account, room, registration.nick()).await;
         stored.map_err(|error| match error {
             StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
-            error => self.unavailable("storing a registration with a room", &error),
+            error => unavailable("storing a registration with a room", &error),
         })
     }
 
@@ -132,7 +132,11 @@ impl Router {
     /// What an IQ says about a registration with a room that is not of this server.
     fn registration_in(&self, iq: &Stanza, room: &Jid) -> Option<Registration> {
         let query = iq.find("query", ns::REGISTER)?;
-        if !room.is_bare() || room.local().is_none() || self.hosts().contains(room.domain()) || self.is_relay(room) {
+        if !room.is_bare()
+            || room.local().is_none()
+            || self.hosts().contains(room.domain())
+            || self.trust_policy.is_relay(room)
+        {
             return None;
         }
         let query = query.to_element();
@@ -185,7 +189,7 @@ impl Router {
         };
         if to.is_bare() {
             if is_archived(message) {
-                self.trace(message, Step::StoredInRoom);
+                self.tracer.trace(message, Step::StoredInRoom);
             }
             Box::pin(self.deliver_to_absent(account, message, &[])).await?;
             return Ok(true);
@@ -196,7 +200,7 @@ impl Router {
         let is_new = !is_own && !is_history(message) && must_see(message);
         if is_new && account.registered_rooms.note_message(message, &from.to_bare()) {
             // The rooms of a session on another node are not known here.
-            let elsewhere = self.remote_sessions(&account.jid);
+            let elsewhere = self.session_table.remote_sessions(&account.jid);
             let here = sessions.iter().filter(|session| session.is_in_room_of(from));
             let present = here
                 .map(|session| &session.jid)
@@ -250,7 +254,7 @@ impl Context {
         let router = &self.router;
         let Some(to) = &message.to else { return };
         let found = router.accounts().find(to).await;
-        let found = found.map_err(|error| router.unavailable("looking up an account", &error));
+        let found = found.map_err(|error| unavailable("looking up an account", &error));
         let Some(account) = found.ok().flatten().filter(|account| !account.is_anonymous) else {
             return;
         };

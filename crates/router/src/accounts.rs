@@ -11,7 +11,9 @@ use protocol::Jid;
 use storage::{AccountId, Changed, Storage, StorageError};
 
 use crate::{
-    Account, Hosts, NewRecipients, Profile, Resync, database_timeout::within_timeout, peers::ClusterState,
+    Account, Hosts, NewRecipients, Profile, Resync, YoungLimits,
+    database_timeout::within_timeout,
+    peers::{ClusterState, frame::Frame},
     sharing::Sharing,
 };
 
@@ -216,6 +218,46 @@ impl Accounts {
     /// Removes an account that was deleted, or changed in the database by other means.
     pub fn forget(&self, jid: &Jid) {
         self.cached.lock().accounts.remove(jid.bare_str());
+    }
+
+    /// The limits of a sender, if it is young or a guest.
+    pub(crate) fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
+        let limits = account.young.load();
+        let limits = limits.as_ref().filter(|it| self.storage.now() < it.until);
+        limits.cloned()
+    }
+
+    /// Whether the sender of a stanza is a young account. It has logged in, so this needs no database.
+    pub(crate) fn is_young_sender(&self, sender: &Jid) -> bool {
+        let account = self.cached(sender.bare_str());
+        let until = account
+            .filter(|it| !it.is_anonymous)
+            .and_then(|it| *it.young_until.lock());
+        until.is_some_and(|until| self.storage.now() < until)
+    }
+
+    /// Asks the database, because the account's sessions may be on other nodes.
+    pub(crate) async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
+        let origin = self.storage.accounts().origin(account.id).await?;
+        let until = origin.and_then(|origin| origin.young_until);
+        *account.young_until.lock() = Some(until.unwrap_or_default());
+        Ok(until.is_some_and(|until| self.storage.now() < until))
+    }
+
+    /// Makes all nodes read the [profile](crate::Profile) of an account again, because it has changed in the database.
+    pub fn reload_profile(&self, account: &str) {
+        if let Some(cached) = self.cached(account) {
+            cached.invalidate_profile();
+        }
+        self.cluster_state.send_all(&Frame::ProfileChanged { account });
+    }
+
+    /// Drops cached data about an account on all nodes. To be called after the account was created or deleted, and the
+    /// change committed.
+    pub fn forget_account(&self, account: &Jid) {
+        self.forget(account);
+        let account = account.bare_str();
+        self.cluster_state.send_all(&Frame::ForgetAccount { account });
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use limits::{Bound, Full, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{Context, Delivery, FilterResult, Router, Sender, Session, Trust, deliver, expects_answer, inbox::Part};
+use crate::{Context, Delivery, FilterResult, Router, Sender, Session, Trust, expects_answer, inbox::Part};
 
 const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
 const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
@@ -41,7 +41,7 @@ impl Router {
         if session.inbox.is_nearly_empty(size) {
             return FilterResult::Continue;
         }
-        let sender = self.sender_of(&session.account, stanza);
+        let sender = self.trust_policy.sender_of(&session.account, stanza);
         let part = match self.part_of(&sender, stanza) {
             None => return FilterResult::Continue,
             Some(_) if sender.trust.is_stranger() && session.has_asked_for(stanza) => ANSWERS,
@@ -51,7 +51,7 @@ impl Router {
             return FilterResult::Continue;
         };
         INBOX.count_refusal();
-        self.trace_session(session, stanza, crate::Step::InboxFull);
+        self.tracer.trace_session(session, stanza, crate::Step::InboxFull);
         // A contact is refused only when the client is far behind, which need not be the contact's fault. And the client
         // may have asked for an answer.
         let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
@@ -80,11 +80,8 @@ impl Router {
         let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
         for occupant in session.directed().into_iter().filter(is_in_room) {
             session.remove_directed(&occupant);
-            deliver::send_to_session(
-                self,
-                session,
-                removed_from_room(occupant.clone()).to(session.jid.clone()),
-            );
+            self.forwarder
+                .send_to_session(session, removed_from_room(occupant.clone()).to(session.jid.clone()));
             let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = self.clone();
             (self.cluster_state()).spawn(async move { router.route(leaving.to(occupant)).await });
@@ -96,7 +93,11 @@ impl Router {
     pub(crate) fn mark_stranger(&self, session: &Session, mut message: Delivery) -> Delivery {
         message.is_of_stranger = message.log_id.is_some()
             && !session.inbox.is_nearly_empty(message.stanza.size())
-            && self.sender_of(&session.account, &message.stanza).trust.is_stranger();
+            && self
+                .trust_policy
+                .sender_of(&session.account, &message.stanza)
+                .trust
+                .is_stranger();
         message
     }
 
@@ -105,7 +106,7 @@ impl Router {
         if session.inbox.is_nearly_empty(size) {
             return false;
         }
-        let sender = self.sender_of(&session.account, message);
+        let sender = self.trust_policy.sender_of(&session.account, message);
         let part = self.part_of(&sender, message).unwrap_or(CONTACTS);
         session.inbox.is_crowded(part, size)
     }
@@ -114,7 +115,7 @@ impl Router {
     fn part_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<Part> {
         match sender.trust {
             Trust::Trusted => None,
-            Trust::Contact if self.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(ROOMS),
+            Trust::Contact if self.trust_policy.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(ROOMS),
             Trust::Contact if stanza.kind == Kind::Message(MessageType::Groupchat) => Some(ROOMS),
             Trust::Contact => Some(CONTACTS),
             Trust::LocalStranger => Some(LOCAL_STRANGERS),
@@ -126,7 +127,7 @@ impl Router {
     fn share_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> u64 {
         let mut hasher = DefaultHasher::new();
         match sender.trust {
-            Trust::RemoteStranger => self.origin(&sender.jid).hash(&mut hasher),
+            Trust::RemoteStranger => self.trust_policy.origin(&sender.jid).hash(&mut hasher),
             _ => (sender.jid.bare_str(), is_own_presence(stanza)).hash(&mut hasher),
         }
         hasher.finish()

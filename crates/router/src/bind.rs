@@ -8,7 +8,7 @@ use storage::{Changed, SessionData, SessionStart, StorageError, within_login_tim
 use tokio::time::timeout;
 
 use crate::{
-    Account, ClientInfo, Inbox, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone, resync,
+    Account, ClientInfo, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone, resync, unavailable,
 };
 
 /// Policy for a resource that another session of the account has.
@@ -64,15 +64,7 @@ impl Router {
         client: ClientInfo,
         policy: ConflictPolicy,
     ) -> Result<Arc<Session>, StanzaError> {
-        let (generation, inbox) = (self.next_generation(), Inbox::new(self.settings().inbox_stanzas));
-        let session = Session::new(
-            generation,
-            full,
-            account.clone(),
-            client,
-            inbox,
-            self.cluster_state().clone(),
-        );
+        let session = self.session_table.new_session(full, account, client);
         let mut binding = Binding::new(self, session);
         for attempts_left in (0..ATTEMPTS_MAX).rev() {
             let (holder, policy) = match binding.attempt().await {
@@ -87,7 +79,7 @@ impl Router {
                 Err(BindFailure::Refused(error)) => return Err(error),
                 Err(BindFailure::Holder(holder)) => (holder, policy),
                 Err(BindFailure::TooMany) => {
-                    let suspended = self.longest_suspended(&account.jid).await;
+                    let suspended = self.session_table.longest_suspended(&account.jid).await;
                     (suspended.ok_or_else(too_many_sessions)?, ConflictPolicy::Kick)
                 }
             };
@@ -103,7 +95,7 @@ impl Router {
             match holder {
                 Holder::Local(other) => _ = displace(&other, policy).await?,
                 Holder::Remote(other) => {
-                    self.displace_remote(&other, policy).await?;
+                    self.session_table.displace_remote(&other, policy).await?;
                     binding.displaced.push(*other);
                 }
             }
@@ -133,7 +125,7 @@ impl Router {
         match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(outdated_login()),
-            Err(error) => Err(self.unavailable("binding a resource", &error)),
+            Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
 
@@ -148,8 +140,11 @@ impl Router {
         let (accounts, waiting_events) = (self.storage().accounts(), account.waiting_events());
         // Without another session, nobody adds a message to the archive that this one would not get.
         let with_archive = session.client.is_bind2
-            && self.context().is_only_session(session)
-            && matches!(timeout(COMPLETE_LOG_TIMEOUT, self.complete_log()).await, Ok(Ok(())));
+            && self.session_table.is_only_session(session)
+            && matches!(
+                timeout(COMPLETE_LOG_TIMEOUT, self.forwarder.complete_log()).await,
+                Ok(Ok(()))
+            );
         let start = accounts.start_session(
             host,
             account.jid.as_str(),
@@ -176,7 +171,7 @@ impl Router {
                 Ok(None)
             }
             Ok(SessionStart::Refused) => Err(outdated_login()),
-            Err(error) => Err(self.unavailable("binding a resource", &error)),
+            Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
 
@@ -188,7 +183,7 @@ impl Router {
         match self.is_device_valid(session).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(outdated_login()),
-            Err(error) => Err(self.unavailable("binding a resource", &error)),
+            Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
 
@@ -300,7 +295,7 @@ impl<'a> Binding<'a> {
             BindFailure::Refused(refusal)
         })?;
         self.is_checked = true;
-        if let Err(obstacle) = router.publish(session).await {
+        if let Err(obstacle) = router.session_table.publish(session).await {
             router.directory().remove(session);
             self.is_reserved = false;
             if obstacle.is_err() {

@@ -20,7 +20,7 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    Account, Delivery, Flow, Router, Session, SessionEntry, deliver,
+    Account, Delivery, Flow, Router, Session, SessionEntry,
     directory::Sessions,
     message_rules::should_copy,
     message_store,
@@ -148,7 +148,7 @@ impl Router {
     /// of the message, if it waits in the log.
     pub(crate) async fn copy_waiting(self: &Arc<Self>, flow: &mut Flow<'_>, account: &Account, row: Option<LogId>) {
         let is_copied = flow.hops == 0 && should_copy(&flow.stanza, Carbon::Received);
-        if !is_copied || !self.has_sessions(&account.jid) {
+        if !is_copied || !self.session_table.has_sessions(&account.jid) {
             return;
         }
         // A client that has become available meanwhile has got the message itself.
@@ -192,7 +192,7 @@ impl Router {
             return recipients;
         }
         let copy = copy_with_id(account, direction, message, row);
-        let trace = Some(self.trace_for(account, message));
+        let trace = Some(self.tracer.trace_for(account, message));
         for session in &recipients.local {
             if !self.admit(session, &copy).is_continue() {
                 continue;
@@ -200,17 +200,19 @@ impl Router {
             if direction == Carbon::Received {
                 session.note_archive_read(row);
             }
-            let delivery = self.with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
+            let delivery = self
+                .tracer
+                .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
             if let Err(refused) = self.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
                 // The session may just have moved to another node.
-                deliver::send_to_session(self, session, *refused.into_delivery().stanza);
+                self.forwarder.send_to_session(session, *refused.into_delivery().stanza);
             }
         }
         let stanza = frame::bytes(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
             let pause = cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
-            self.throttle_author(message, pause);
+            self.forwarder.throttle_author(message, pause);
         }
         recipients
     }

@@ -45,11 +45,11 @@ impl Router {
             return Ok(());
         };
         // What a user sends through a room to one person names only a nickname. This record names the account.
-        let is_private =
-            matches!(message.kind, Kind::Message(MessageType::Chat | MessageType::Normal)) && self.is_relay(from);
+        let is_private = matches!(message.kind, Kind::Message(MessageType::Chat | MessageType::Normal))
+            && self.trust_policy.is_relay(from);
         let view = StanzaView::new(message);
         let is_wrapped = view.wrappers().next().is_some();
-        let is_new = if is_wrapped && self.is_generated(flow) {
+        let is_new = if is_wrapped && self.trust_policy.is_generated(flow) {
             // Local archives and nodes are not copied, but an item pushed on somebody who never subscribed is a message.
             let is_unrequested = flow.initiator().is_some_and(|cause| *cause != account.jid);
             is_unrequested && is_first_hop(flow)
@@ -68,7 +68,7 @@ impl Router {
         if replay.is_some_and(|key| self.recorded_replays.contains(key)) {
             return Ok(());
         }
-        self.add_record(host, flow, self.sender_of(account, message).trust)?;
+        self.add_record(host, flow, self.trust_policy.sender_of(account, message).trust)?;
         if let Some(key) = replay {
             self.recorded_replays.insert(key);
         }
@@ -80,10 +80,14 @@ impl Router {
         let (Kind::Message(_), Some(from), Some(to)) = (flow.stanza.kind, &flow.stanza.from, &flow.stanza.to) else {
             return Ok(());
         };
-        let domain = self.is_relay(to).then(|| self.hosts().above(to.domain())).flatten();
+        let domain = self
+            .trust_policy
+            .is_relay(to)
+            .then(|| self.hosts().above(to.domain()))
+            .flatten();
         match domain.and_then(|domain| self.hosts().recording(domain).zip(Some(domain))) {
             Some((host, domain)) if self.is_arrival(flow, from, domain) => {
-                self.add_record(host, flow, self.trust_of_server(from))
+                self.add_record(host, flow, self.trust_policy.trust_of_server(from))
             }
             _ => Ok(()),
         }
@@ -91,17 +95,18 @@ impl Router {
 
     /// Whether a message with content enters a host now. Those of its users and rooms were recorded before.
     fn is_arrival(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
-        let is_own = from.domain() == host || self.is_relay(from) && self.hosts().above(from.domain()) == Some(host);
+        let is_own = from.domain() == host
+            || self.trust_policy.is_relay(from) && self.hosts().above(from.domain()) == Some(host);
         !is_own && is_first_hop(flow)
     }
 
     fn add_record(self: &Arc<Self>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
         let (message, id) = (&flow.stanza, self.storage().log().next_id());
         let stranger = message.from.as_ref().filter(|_| trust == Trust::RemoteStranger);
-        let view = self.view(message);
+        let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
-            stranger: stranger.map(|from| self.origin(from).to_owned()),
+            stranger: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, message_store::stored_bytes(message))
         };
         message_store::queue(self, row, Vec::new(), flow.ack_guard())?;

@@ -12,8 +12,8 @@ use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
     Account, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError,
-    Router, Service, Session, SessionEntry, SharingIndex, UndeliveredMessage, WorkGuard, deliver, directory::Sessions,
-    message_store,
+    Router, Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
+    directory::Sessions, message_store, unavailable,
 };
 
 /// Handle for features and services: storage, sessions, and sending stanzas. Clones are cheap.
@@ -42,6 +42,18 @@ impl Context {
     #[must_use]
     pub fn shared_hosts(&self) -> Arc<Hosts> {
         self.router.hosts.clone()
+    }
+
+    /// Records delivery traces.
+    #[must_use]
+    pub fn tracer(&self) -> &Tracer {
+        &self.router.tracer
+    }
+
+    /// Classifies senders as trusted, contacts or strangers.
+    #[must_use]
+    pub fn trust_policy(&self) -> &TrustPolicy {
+        &self.router.trust_policy
     }
 
     /// The features of this server.
@@ -148,7 +160,7 @@ impl Context {
     /// Logs that the database failed to do `what`, and returns the error for the stanza that needed it.
     #[must_use]
     pub fn unavailable(&self, what: &str, error: &StorageError) -> StanzaError {
-        self.router.unavailable(what, error)
+        unavailable(what, error)
     }
 }
 
@@ -170,9 +182,9 @@ impl Context {
         let events = sent.into_iter().chain(router.offline_event(stanza, id)).collect();
         message_store::append(router, account, id, stanza, is_archived, (events, message.ack_guard))?;
         if is_archived {
-            self.trace(stanza, crate::Step::Archived);
+            self.tracer().trace(stanza, crate::Step::Archived);
         }
-        self.trace(stanza, crate::Step::StoredOffline);
+        self.tracer().trace(stanza, crate::Step::StoredOffline);
         Ok(id)
     }
 
@@ -191,17 +203,18 @@ impl Context {
         self.router.lock_messages(session, cursor).await
     }
 
-    /// Waits until all messages that anybody has received or sent so far are in the log: [`Router::complete_log`].
+    /// Waits until all messages that anybody has received or sent so far are in the log:
+    /// [`Forwarder::complete_log`](crate::Forwarder::complete_log).
     ///
     /// # Errors
     /// If the database or another node does not answer.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
-        self.router.complete_log().await
+        self.router.forwarder.complete_log().await
     }
 
     /// Returns rows that were locked for a session and not passed to it.
     pub fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
-        self.router.unlock_messages(session, rows);
+        self.router.forwarder.unlock_messages(session, rows);
     }
 
     /// Sends the stored messages to the account's sessions on all nodes, because there are new ones that no session has.
@@ -229,19 +242,19 @@ impl Context {
     /// The account's sessions on other nodes.
     #[must_use]
     pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
-        self.router.remote_sessions(account)
+        self.router.session_table.remote_sessions(account)
     }
 
     /// Whether the account has a session, on any node.
     #[must_use]
     pub fn has_sessions(&self, account: &Jid) -> bool {
-        self.router.has_sessions(account)
+        self.router.session_table.has_sessions(account)
     }
 
     /// Whether a session has this full JID, on any node.
     #[must_use]
     pub fn is_bound(&self, full: &Jid) -> bool {
-        self.router.is_bound(full)
+        self.router.session_table.is_bound(full)
     }
 
     /// Makes a session available. Stored messages are sent to it before new ones.
@@ -261,7 +274,7 @@ impl Context {
 
     /// Removes an account that was deleted or created from the caches of all nodes. Call it after the commit.
     pub fn forget_account(&self, account: &Jid) {
-        self.router.forget_account(account);
+        self.router.accounts.forget_account(account);
     }
 }
 
@@ -321,13 +334,14 @@ impl Context {
         self.router.until_active().await;
     }
 
-    /// Sends a message to the same service on another node: [`Router::send_to_service`].
+    /// Sends a message to the same service on another node:
+    /// [`Forwarder::send_to_service`](crate::Forwarder::send_to_service).
     #[must_use]
     pub fn send_to_service(&self, node: u64, service: &str, message: &[u8]) -> bool {
-        self.router.send_to_service(node, service, message)
+        self.router.forwarder.send_to_service(node, service, message)
     }
 
-    /// Asks the same service on another node: [`Router::ask_service`].
+    /// Asks the same service on another node: [`Forwarder::ask_service`](crate::Forwarder::ask_service).
     ///
     /// # Errors
     /// If the node is gone, does not answer in time, or does not understand the request.
@@ -338,7 +352,7 @@ impl Context {
         request: &[u8],
         limit: Duration,
     ) -> Result<Bytes, AskError> {
-        self.router.ask_service(node, service, request, limit).await
+        self.router.forwarder.ask_service(node, service, request, limit).await
     }
 
     /// Starts work that [`Router::settled`] waits for, until the guard is dropped.
@@ -362,19 +376,19 @@ impl Context {
     /// Index of the shared groups.
     #[must_use]
     pub fn sharing(&self) -> Arc<SharingIndex> {
-        self.router.sharing()
+        self.router.sharing.index()
     }
 
     /// Accounts with sessions whose rosters show this account by a shared group.
     #[must_use]
     pub fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        self.router.shared_watchers(index, account)
+        self.router.sharing.shared_watchers(index, account)
     }
 
     /// Accounts with sessions that this account's roster shows by a shared group.
     #[must_use]
     pub fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        self.router.shared_watched(index, account)
+        self.router.sharing.shared_watched(index, account)
     }
 }
 
@@ -412,7 +426,7 @@ impl Context {
 
     /// Sends a stanza to one session, in order with all others for it.
     pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
-        deliver::send_to_session(&self.router, session, stanza);
+        self.router.forwarder.send_to_session(session, stanza);
     }
 
     /// Sends an IQ request from an address of this server and waits for the answer: [`Router::request`].
@@ -430,12 +444,12 @@ impl Context {
 
     /// Sends presence to those of the accounts' sessions that are on other nodes.
     pub fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
-        self.router.send_presence_to_nodes(presence, to);
+        self.router.forwarder.send_presence_to_nodes(presence, to);
     }
 
     /// Sends a message to the same feature on the nodes that have sessions of these accounts:
     /// [`Feature::node_message`](crate::Feature::node_message).
     pub fn send_to_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
-        self.router.send_to_nodes(feature, accounts, stanza);
+        self.router.forwarder.send_to_nodes(feature, accounts, stanza);
     }
 }

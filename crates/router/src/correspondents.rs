@@ -123,9 +123,13 @@ impl Router {
             self.add_correspondent(account, request);
         }
         // A private message in a local room is for one occupant. The others there stay strangers.
-        let is_private = !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.is_relay(to);
+        let is_private =
+            !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
         let address = if is_private { to.as_str() } else { to.bare_str() };
-        if account.knows(address) || !self.is_chosen(&flow.stanza, to) || self.trust(account, to) == Trust::Trusted {
+        if account.knows(address)
+            || !self.is_chosen(&flow.stanza, to)
+            || self.trust_policy.trust(account, to) == Trust::Trusted
+        {
             return;
         }
         self.add_correspondent(account, if is_private { to.clone() } else { to.to_bare() });
@@ -136,7 +140,7 @@ impl Router {
     pub(crate) fn note_rooms(&self, session: &Session) {
         for to in session.directed() {
             let is_occupant = to.local().is_some() && !to.is_bare() && !self.hosts().contains(to.domain());
-            if is_occupant && self.trust(&session.account, &to).is_stranger() {
+            if is_occupant && self.trust_policy.trust(&session.account, &to).is_stranger() {
                 self.add_correspondent(&session.account, to.to_bare());
             }
         }
@@ -170,7 +174,7 @@ impl Router {
             Kind::Message(_) => has_readable_content(stanza),
             Kind::Presence(PresenceType::Available) => stanza.has("x", ns::MUC),
             // A subscription at a service of another server. At ours, owners of nodes can subscribe people unasked.
-            Kind::Iq(IqType::Set) if to.local().is_none() && !self.is_relay(to) => {
+            Kind::Iq(IqType::Set) if to.local().is_none() && !self.trust_policy.is_relay(to) => {
                 let request = stanza.find("pubsub", ns::PUBSUB);
                 request.is_some_and(|request| request.to_element().find("subscribe", ns::PUBSUB).is_some())
             }
@@ -182,7 +186,7 @@ impl Router {
     pub(crate) async fn on_correspondent(self: &Arc<Self>, accounts: &[&str], notice: &Stanza) {
         for jid in accounts.iter().filter_map(|account| account.parse::<Jid>().ok()) {
             // An account with a session is found without the database.
-            let account = match self.has_sessions(&jid) {
+            let account = match self.session_table.has_sessions(&jid) {
                 true => self.accounts().find(&jid).await.ok().flatten(),
                 false => self.accounts().cached(jid.as_str()),
             };

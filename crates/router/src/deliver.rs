@@ -4,11 +4,9 @@
 //! |---|---|
 //! | choice of sessions (RFC 6121 §8.5) | `recipients` |
 //! | delivery to live sessions, and the message log | `live` |
-//! | stanzas for sessions on other nodes | `nodes` |
 //! | messages that arrive once for each device | `repeats` |
 
 mod live;
-mod nodes;
 mod recipients;
 mod repeats;
 
@@ -18,10 +16,9 @@ use protocol::{Condition, Jid, Kind, MessageType, StanzaError};
 
 use crate::{
     Account, FilterResult, Flow, Router, Side, Step, UndeliveredMessage, expects_answer, message_rules::should_store,
-    message_store,
+    message_store, unavailable,
 };
 use live::{DeliveryOutcome, deliver_live};
-pub(crate) use nodes::{send_frame, send_to_node, send_to_session};
 pub(crate) use recipients::remote_sessions;
 use recipients::{Route, find_route};
 pub(crate) use repeats::Repeats;
@@ -57,12 +54,12 @@ async fn deliver_to_host(router: &Arc<Router>, flow: &Flow<'_>) -> bool {
 async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
     let account = match router.directory().sessions(to.bare_str()).first() {
         Some(session) => Some(session.account.clone()),
-        None => router.find_recipient(flow, to).await?,
+        None => router.accounts.find_recipient(flow, to).await?,
     };
     let is_admitted = match &account {
         Some(account) => filter_received(router, flow, account).await?,
         None => {
-            router.trace_flow(flow, Step::UnknownAccount);
+            router.tracer.trace_flow(flow, Step::UnknownAccount);
             filter_for_unknown(router, flow)?
         }
     };
@@ -103,7 +100,7 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
         }
         // The row makes it an offline message already.
         (DeliveryOutcome::StoredOnly(row), Some(account)) => {
-            router.trace_flow(flow, Step::StoredOffline);
+            router.tracer.trace_flow(flow, Step::StoredOffline);
             router.storage().log().publish(router.offline_event(&flow.stanza, row));
             account.in_flight().abandon(row);
             account.mark_waiting(row);
@@ -128,7 +125,7 @@ async fn is_within_quota(
     let Some(feature) = router.features().ports().message_store.as_deref().filter(|_| is_stored) else {
         return Ok(true);
     };
-    if !router.has_sessions(&account.jid) {
+    if !router.session_table.has_sessions(&account.jid) {
         return Ok(true);
     }
     match feature
@@ -157,11 +154,11 @@ fn deliver_to_sessions(
         // An account that does not exist is treated like one that is offline (RFC 6121 §8.5.1).
         (Route::Offline | Route::Sessions(_), _) => Ok(DeliveryOutcome::Undelivered),
         (Route::Bounce, _) => {
-            router.trace_flow(flow, Step::NotStored);
+            router.tracer.trace_flow(flow, Step::NotStored);
             Err(Condition::ServiceUnavailable.into())
         }
         (Route::Drop, _) => {
-            router.trace_flow(flow, Step::NotStored);
+            router.tracer.trace_flow(flow, Step::NotStored);
             Ok(DeliveryOutcome::Done)
         }
     }
@@ -174,18 +171,18 @@ pub(crate) async fn filter_received<'a>(
     account: &Arc<Account>,
 ) -> Result<bool, StanzaError> {
     if let Err(error) = account.profile(router.storage()).await {
-        return Err(router.unavailable("loading an account", &error));
+        return Err(unavailable("loading an account", &error));
     }
     router.count_received(flow, Some(account));
     if !router.admit_remote_stranger(flow, Some(account))? {
         return Ok(false);
     }
-    router.review_trace(flow);
+    router.tracer.review_trace(flow);
     flow.recipient = Some(account.clone());
     let result = router.features().filter(Side::Receiving, flow);
     let is_blocked = |from: &Jid| account.loaded().is_some_and(|profile| profile.blocked().matches(from));
     if !result.is_continue() && flow.stanza.from.as_ref().is_some_and(is_blocked) {
-        router.trace_flow(flow, Step::BlockedByRecipient);
+        router.tracer.trace_flow(flow, Step::BlockedByRecipient);
     }
     match result {
         FilterResult::Continue => Ok(true),
@@ -229,7 +226,7 @@ async fn store_undelivered(
         if row.is_some() {
             if flow.unreached.is_none() && flow.hops == 0 {
                 let has_none = account.push_devices(|_| true).is_empty();
-                router.trace_flow(
+                router.tracer.trace_flow(
                     flow,
                     if has_none {
                         Step::NoPushService

@@ -8,7 +8,7 @@ use limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, StorageError};
 
-use crate::{Account, Flow, Router, database_timeout::within_timeout, panics::catch_panic};
+use crate::{Account, Flow, Router, database_timeout::within_timeout, panics::catch_panic, unavailable};
 
 /// A message counts as this many bytes at least. That limits their number, too.
 const COST_MIN: usize = 8 * 1024;
@@ -75,8 +75,8 @@ impl Router {
         message: &Stanza,
     ) -> Result<(), StanzaError> {
         let stored = self.store_held(account, author, message).await;
-        stored.map_err(|error| self.unavailable("holding a message", &error))??;
-        self.trace(message, crate::Step::Held);
+        stored.map_err(|error| unavailable("holding a message", &error))??;
+        self.tracer.trace(message, crate::Step::Held);
         // The message is stored, so its sender must not get an error now.
         log_failure(self.send_notice(account).await);
         Ok(())
@@ -128,14 +128,14 @@ impl Router {
     fn held_from<'a>(&self, author: &'a Jid) -> HeldFrom<'a> {
         HeldFrom {
             peer: author.bare_str(),
-            origin: self.origin(author),
+            origin: self.trust_policy.origin(author),
             is_remote: !self.services().is_local(author.domain()),
         }
     }
 
     fn check_held_quotas(&self, author: &Jid, usage: [u64; 4], cost: u64) -> Result<(), StanzaError> {
         let [of_sender, of_origin, of_class, of_all] = QUOTAS;
-        let of_class = if self.is_young_sender(author) {
+        let of_class = if self.accounts.is_young_sender(author) {
             YOUNG_QUOTA
         } else {
             of_class
@@ -180,7 +180,7 @@ impl Router {
             tracing::error!(target: "router", id = %message.id, "a held message is damaged");
             return false;
         };
-        self.trace(&stanza, crate::Step::Released);
+        self.tracer.trace(&stanza, crate::Step::Released);
         let mut flow = Flow::new(stanza, None);
         flow.held_id = Some(message.id);
         // The recipient wants it, so the share of strangers does not apply.
@@ -194,7 +194,7 @@ impl Router {
             let senders = within_timeout(self.storage().held().senders(account.id)).await?;
             for sender in &senders {
                 let jid = sender.peer.parse::<Jid>();
-                if jid.is_ok_and(|jid| !self.trust(account, &jid).is_stranger()) {
+                if jid.is_ok_and(|jid| !self.trust_policy.trust(account, &jid).is_stranger()) {
                     self.release_held(account, Some(&sender.peer)).await?;
                 }
             }
@@ -211,7 +211,7 @@ impl Router {
     async fn send_notice(self: &Arc<Self>, account: &Account) -> Result<(), StorageError> {
         let (here, elsewhere) = (
             self.directory().sessions(account.jid.as_str()),
-            self.remote_sessions(&account.jid),
+            self.session_table.remote_sessions(&account.jid),
         );
         let is_online = here.iter().any(|session| session.priority() >= Some(0))
             || elsewhere.iter().any(|entry| entry.priority >= Some(0));

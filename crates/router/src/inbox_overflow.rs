@@ -72,7 +72,7 @@ impl Router {
             return Ok(Some((rows, missing)));
         }
         // All nodes are asked: the one that appended the row may have another ID by now.
-        let flush_status = self.flush_status(self.cluster_state().peers().nodes()).await;
+        let flush_status = self.forwarder.flush_status(self.cluster_state().peers().nodes()).await;
         let (rows, missing) = read().await?;
         Ok((missing.is_empty() || flush_status == FlushStatus::All).then_some((rows, missing)))
     }

@@ -10,6 +10,7 @@ use crate::{
     absent_members::is_registration_form,
     deliver,
     peers::frame::{self, Frame, Target},
+    unavailable,
 };
 
 /// [Flag](Session::set_flag) of a session whose resource the server has chosen, so that nobody can guess it.
@@ -49,7 +50,7 @@ enum Addressee {
 async fn account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
     match flow.sender {
         Some(sender) if sender.account.jid == *bare => Ok(Some(sender.account.clone())),
-        _ => router.find_recipient(flow, bare).await,
+        _ => router.accounts.find_recipient(flow, bare).await,
     }
 }
 
@@ -72,7 +73,7 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
         Box::pin(router.note_registration_form(&session, &flow.stanza)).await;
     }
     let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
-    if is_stranger && router.trust_settings.load().iq_senders == IqSenders::Contacts {
+    if is_stranger && router.trust_policy.settings().iq_senders == IqSenders::Contacts {
         return no_recipient(flow);
     }
     // While a session moves between nodes, neither table may have it for a moment. So in a cluster the search is
@@ -94,11 +95,14 @@ fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Acc
     let (Kind::Iq(IqType::Get | IqType::Set), Some(from)) = (flow.stanza.kind, &flow.stanza.from) else {
         return false;
     };
-    let trust = account.map_or_else(|| router.trust_of_server(from), |account| router.trust(account, from));
-    if !trust.is_stranger() || router.is_relay(from) {
+    let trust = account.map_or_else(
+        || router.trust_policy.trust_of_server(from),
+        |account| router.trust_policy.trust(account, from),
+    );
+    if !trust.is_stranger() || router.trust_policy.is_relay(from) {
         return false;
     }
-    let settings = router.trust_settings.load();
+    let settings = router.trust_policy.settings();
     let mut open = settings.iq_recipients.iter().map(Jid::as_str);
     if open.any(|open| open == to.bare_str() || open == to.domain()) {
         return false;
@@ -155,7 +159,9 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
     let entry = entries.into_iter().find(|entry| entry.jid == *to);
     Ok(entry.is_some_and(|entry| match is_stranger {
         true => send_stranger_request(router, flow, &entry),
-        false => deliver::send_to_node(router, flow, None, None, entry.node, std::slice::from_ref(&entry), &[]),
+        false => router
+            .forwarder
+            .send_to_node(flow, None, None, entry.node, std::slice::from_ref(&entry), &[]),
     }))
 }
 
@@ -172,7 +178,7 @@ fn send_stranger_request(router: &Router, flow: &Flow<'_>, entry: &SessionEntry)
         hops: flow.hops,
         stanza: &stanza,
     };
-    deliver::send_frame(router, flow, entry.node, &frame)
+    router.forwarder.send_frame(flow, entry.node, &frame)
 }
 
 /// Result for a recipient that does not exist. The error is the same for a missing client, a missing account and an
@@ -233,7 +239,7 @@ async fn answer(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Re
     }
     let answer = flow.stanza.result(payload.as_ref());
     match flow.sender {
-        Some(session) => deliver::send_to_session(router, session, answer),
+        Some(session) => router.forwarder.send_to_session(session, answer),
         None => flow.send(answer),
     }
     flow.effects.append(&mut effects.lock());
@@ -249,7 +255,7 @@ impl Router {
     /// The error that the client would get.
     pub async fn request_as_owner(self: &Arc<Self>, account: &Arc<Account>, payload: Element) -> Answer {
         let profile = account.profile(self.storage()).await;
-        profile.map_err(|error| self.unavailable("looking up an account", &error))?;
+        profile.map_err(|error| unavailable("looking up an account", &error))?;
         let Some(feature) = self.features().answering(To::OwnAccount, &payload.name, &payload.ns) else {
             return Err(Condition::ServiceUnavailable.into());
         };

@@ -33,7 +33,7 @@
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |
 //! | sessions of phones that have no connection for days | `sleep` |
-//! | live sessions | `directory`, `session`, `session_counts`, `session_stats`, `stanza_capture`, `recent_recipients` |
+//! | live sessions | `session_table`, `directory`, `session`, `session_stats`, `stanza_capture`, `recent_recipients` |
 //! | the way of each message, for operators | `trace` |
 //! | the archive of a host that users cannot evade | `compliance` |
 //! | accounts in memory | `accounts`, `account` |
@@ -59,6 +59,7 @@ mod blocklist;
 mod carbons;
 mod compliance;
 mod context;
+mod core_components;
 mod correspondents;
 mod database_timeout;
 mod delay;
@@ -100,9 +101,9 @@ mod sender_queues;
 mod senders;
 mod service;
 mod session;
-mod session_counts;
 mod session_end;
 mod session_stats;
+mod session_table;
 mod settings;
 mod sharing;
 mod sleep;
@@ -117,15 +118,10 @@ mod undeliverable;
 mod view;
 mod young;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
-};
+use std::sync::{Arc, atomic::AtomicBool};
 
-use peers::ClusterState;
 use pending_requests::PendingRequests;
 use protocol::Jid;
-use sharing::Sharing;
 use storage::{Host, Storage};
 
 pub use account::{Account, Blocked, Contacts, Profile, PushLock};
@@ -135,6 +131,8 @@ pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
 pub use blocklist::{BlockRule, Blocklist, Removed, rtbl};
 pub use context::Context;
+pub use core_components::Core;
+pub use database_timeout::unavailable;
 pub use directory::{Directory, Sessions};
 pub use feature::{Answer, Disco, Feature, IqPayload, To};
 pub use features::Features;
@@ -154,8 +152,8 @@ pub use missing_accounts::MissingAccounts;
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
-    ActivityGate, AskError, DetachResult, DetachedStream, FlushStatus, LockError, LogCursor, Peers, PublishError,
-    Replay, SERVICE_MESSAGE_MAX, SessionEntry, Standalone, Streams, TransferError, WorkGuard,
+    ActivityGate, AskError, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
+    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, Standalone, Streams, TransferError, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
@@ -170,14 +168,18 @@ pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
 pub use session::{ClientInfo, ClientTls, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
+pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
-pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, SharingChange, SharingIndex, View};
+pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, Sharing, SharingChange, SharingIndex, View};
 pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
-pub use trace::{FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSettings};
-pub use trust::{Sender, Trust};
+pub use trace::{
+    FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSettings,
+    Tracer,
+};
+pub use trust::{Sender, Trust, TrustPolicy};
 pub use undeliverable::{
     ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
@@ -222,9 +224,14 @@ pub type BoxFuture<T> = futures_util::future::BoxFuture<'static, T>;
 pub struct Router {
     storage: Storage,
     hosts: Arc<Hosts>,
-    accounts: Accounts,
+    accounts: Arc<Accounts>,
     directory: Arc<Directory>,
-    services: Services,
+    services: Arc<Services>,
+    session_table: Arc<SessionTable>,
+    trust_policy: Arc<TrustPolicy>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
+    trace_search: Arc<TraceSearch>,
     features: Features,
     pending_requests: PendingRequests,
     repeats: deliver::Repeats,
@@ -233,15 +240,11 @@ pub struct Router {
     hook_queues: published::HookQueues,
     senders: senders::Senders,
     sleep: sleep::Sleep,
-    trace_buffers: trace::Buffers,
-    trace_writer: tokio::sync::Mutex<trace::Writer>,
     remote_strangers: remote_strangers::RemoteStrangers,
     held_writes: limits::Budget<String>,
     held_for_nobody: MissingAccounts<held::Usage>,
     new_correspondents: limits::Batcher<storage::Correspondent>,
-    trust_settings: arc_swap::ArcSwap<TrustSettings>,
     settings: Settings,
-    generations: AtomicU64,
     /// Whether the message log could be read at the last attempt.
     is_log_readable: AtomicBool,
     cluster_state: Arc<ClusterState>,
@@ -254,32 +257,28 @@ impl Router {
     /// Creates a router for these hosts. Features are called in the given order.
     #[must_use]
     pub fn new(storage: Storage, hosts: Vec<Host>, features: Vec<Arc<dyn Feature>>, settings: Settings) -> Arc<Self> {
-        let hosts = Arc::new(Hosts::new(hosts));
-        let cluster_state = ClusterState::new(storage.clone());
-        let directory = Arc::new(Directory::default());
-        let sharing = Arc::new(Sharing::new(directory.clone(), cluster_state.clone()));
-        let resync = Arc::new(Resync::new());
-        let accounts = Accounts::new(
-            storage.clone(),
-            hosts.clone(),
-            cluster_state.clone(),
-            sharing.clone(),
-            resync.clone(),
-            settings.cached_accounts,
-        );
-        let services = Services::new(hosts.clone());
-        services.connect(Arc::new(senders::NodeRequests));
-        services.connect(Arc::new(trace::NodeRequests));
-        services.connect(Arc::new(blocklist::BlocklistService));
+        let core = Core::new(storage, hosts, settings);
+        let trace_search = Arc::new(TraceSearch::new(&core));
+
+        core.services.connect(Arc::new(senders::NodeRequests));
+        core.services.connect(Arc::new(trace::NodeRequests));
+        core.services.connect(Arc::new(blocklist::BlocklistService));
         Arc::new(Self {
-            trace_buffers: trace::Buffers::new(settings.trace, storage.now_micros()),
-            trace_writer: tokio::sync::Mutex::default(),
-            services,
+            storage: core.storage,
+            hosts: core.hosts,
+            services: core.services,
+            accounts: core.accounts,
+            directory: core.directory,
+            cluster_state: core.cluster_state,
+            session_table: core.session_table,
+            resync: core.resync,
+            trust_policy: core.trust_policy,
+            forwarder: core.forwarder,
+            tracer: core.tracer,
+            sharing: core.sharing,
+            settings: core.settings,
+            trace_search,
             blocklist: blocklist::BlocklistState::default(),
-            accounts,
-            storage,
-            hosts,
-            directory,
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
             repeats: deliver::Repeats::default(),
@@ -292,13 +291,7 @@ impl Router {
             held_writes: held::writes(),
             held_for_nobody: MissingAccounts::default(),
             new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
-            trust_settings: arc_swap::ArcSwap::from_pointee(settings.trust.clone()),
-            settings,
-            generations: AtomicU64::new(1),
             is_log_readable: AtomicBool::new(true),
-            cluster_state,
-            sharing,
-            resync,
         })
     }
 
@@ -338,6 +331,42 @@ impl Router {
         &self.features
     }
 
+    /// Forwards stanzas to other nodes, and accounts for the stored messages that are in flight there.
+    #[must_use]
+    pub fn forwarder(&self) -> &Forwarder {
+        &self.forwarder
+    }
+
+    /// The sessions of all nodes.
+    #[must_use]
+    pub fn session_table(&self) -> &SessionTable {
+        &self.session_table
+    }
+
+    /// The current index, and the session tables that tell guests from accounts.
+    #[must_use]
+    pub fn sharing(&self) -> &Sharing {
+        &self.sharing
+    }
+
+    /// Searches the delivery traces of all nodes.
+    #[must_use]
+    pub fn trace_search(&self) -> &TraceSearch {
+        &self.trace_search
+    }
+
+    /// Records delivery traces and writes them to the database.
+    #[must_use]
+    pub fn tracer(&self) -> &Tracer {
+        &self.tracer
+    }
+
+    /// Classifies senders as trusted, contacts or strangers.
+    #[must_use]
+    pub fn trust_policy(&self) -> &TrustPolicy {
+        &self.trust_policy
+    }
+
     /// The handle that features and services get.
     #[must_use]
     pub fn context(self: &Arc<Self>) -> Context {
@@ -367,25 +396,9 @@ impl Router {
         &self.cluster_state
     }
 
-    /// Lookups of sessions on other nodes since the start: how many found one, and how many did not.
-    #[must_use]
-    pub fn remote_lookups(&self) -> (u64, u64) {
-        self.cluster_state.remote_sessions.lookups()
-    }
-
-    /// Whether a session has this full JID, on any node.
-    #[must_use]
-    pub fn is_bound(&self, full: &Jid) -> bool {
-        self.directory.find(full).is_some() || self.cluster_state.remote_sessions.find(full).is_some()
-    }
-
     /// Settings of the router.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
-    }
-
-    fn next_generation(&self) -> u64 {
-        self.generations.fetch_add(1, Ordering::Relaxed)
     }
 }

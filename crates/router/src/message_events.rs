@@ -108,7 +108,7 @@ impl Router {
         let Some(event) = event else { return Ok(()) };
         let then = message_store::settling(flow.ack_guard());
         let queued = self.storage().log().publish_then(event, then);
-        queued.map_err(|error| message_store::not_queued(self, &error))?;
+        queued.map_err(|error| message_store::not_queued(&error))?;
         flow.keep_commit();
         Ok(())
     }
@@ -127,7 +127,7 @@ impl Context {
             if let Waiting::Whole(delivery) = waiting
                 && let Some(row) = delivery.log_id
                 && !delivery.stanza.has("delay", ns::DELAY)
-                && self.is_only_session(session)
+                && self.router.session_table.is_only_session(session)
             {
                 let event = self.router.offline_event(&delivery.stanza, row);
                 self.storage().log().publish(event);

@@ -11,6 +11,7 @@ use storage::{LogDirection, LogId, NewEvent, ServerClock, StorageError, StoredMe
 
 use crate::{
     Account, AckGuard, Delivery, FilterResult, Flow, Router, Session, delay::add_delay, message_rules::should_store,
+    unavailable,
 };
 
 /// Adds a message to the log of its recipient, as the row `id`. Settles `ack_guard` when the row is in the database.
@@ -28,11 +29,13 @@ pub(crate) fn append(
     (events, ack_guard): (Vec<NewEvent>, Option<AckGuard>),
 ) -> Result<(), StanzaError> {
     let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
-    let sender = is_archived.then(|| router.sender_of(account, stanza));
+    let sender = is_archived.then(|| router.trust_policy.sender_of(account, stanza));
     let stranger = sender.filter(|sender| sender.trust.is_stranger());
     let row = StoredMessage {
         is_archived,
-        stranger: stranger.as_ref().map(|sender| router.origin(&sender.jid).to_owned()),
+        stranger: stranger
+            .as_ref()
+            .map(|sender| router.trust_policy.origin(&sender.jid).to_owned()),
         ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
     };
     queue(router, row, events, ack_guard)?;
@@ -84,7 +87,7 @@ pub(crate) fn queue(
     ack_guard: Option<AckGuard>,
 ) -> Result<(), StanzaError> {
     let queued = router.storage().log().append_then(row, events, settling(ack_guard));
-    queued.map_err(|error| not_queued(router, &error))
+    queued.map_err(|error| not_queued(&error))
 }
 
 /// A function for the end of a commit, which allows the acknowledgement.
@@ -98,10 +101,10 @@ pub(crate) fn settling(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), St
 }
 
 /// The error for the sender of a message that the log has not taken.
-pub(crate) fn not_queued(router: &Router, error: &StorageError) -> StanzaError {
+pub(crate) fn not_queued(error: &StorageError) -> StanzaError {
     match error {
         StorageError::Full | StorageError::Closed => queue_full(),
-        error => router.unavailable("storing a message", error),
+        error => unavailable("storing a message", error),
     }
 }
 

@@ -37,7 +37,7 @@ impl Router {
         flow.number = original.number;
         flow.initiator.clone_from(&original.initiator);
         flow.is_copy = true;
-        self.begin_trace(&mut flow);
+        self.tracer.begin_trace(&mut flow);
         let outcome = match original.sender {
             Some(sender) => {
                 sender.add_cost(flow.stanza.size());

@@ -15,10 +15,11 @@ use protocol::{Condition, ErrorType, Jid, Kind, Stanza, StanzaError};
 use tokio::time::timeout;
 
 use crate::{
-    Account, ClientInfo, Inbox, InboxEvent, Router, Session,
+    Account, ClientInfo, InboxEvent, Router, Session,
     database_timeout::within_timeout,
     in_doubt,
     pending_requests::{PendingRequest, message_key, new_id},
+    unavailable,
 };
 
 /// The [mechanism](ClientInfo::mechanism) of such a session.
@@ -41,7 +42,7 @@ impl Router {
         let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("there is no account {jid}"));
         let (local, host) = jid.local().zip(self.hosts().id(jid.domain())).ok_or_else(missing)?;
         let found = within_timeout(self.storage().accounts().find(host, local)).await;
-        let found = found.map_err(|error| self.unavailable("looking up an account", &error))?;
+        let found = found.map_err(|error| unavailable("looking up an account", &error))?;
         let found = found.ok_or_else(missing)?;
         if found.is_locked(self.storage().now()) || found.link.left_at.is_some() {
             let text = format!("the account {jid} is locked");
@@ -95,9 +96,7 @@ impl Router {
             revocations_version: 0,
             is_bind2: false,
         };
-        let (generation, inbox) = (self.next_generation(), Inbox::new(self.settings().inbox_stanzas));
-        let (jid, cluster_state) = (account.jid.clone(), self.cluster_state().clone());
-        Session::new(generation, jid, account.clone(), client, inbox, cluster_state)
+        self.session_table.new_session(account.jid.clone(), account, client)
     }
 }
 

@@ -76,7 +76,7 @@ impl Router {
         }
         match outcome {
             Err(error) if self.is_refused_silently(flow) => {
-                self.trace_refusal(&flow.stanza, &error);
+                self.tracer.trace_refusal(&flow.stanza, &error);
                 Ok(false)
             }
             outcome => outcome.map(|()| true),
@@ -109,7 +109,7 @@ impl Router {
     /// A client would show an error for each typing notification. A room elsewhere would remove its occupant, and a
     /// PubSub service its subscriber.
     fn is_refused_silently(&self, flow: &Flow<'_>) -> bool {
-        let is_for_room = || flow.stanza.to.as_ref().is_some_and(|to| self.is_relay(to));
+        let is_for_room = || flow.stanza.to.as_ref().is_some_and(|to| self.trust_policy.is_relay(to));
         match flow.stanza.kind {
             Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
             Kind::Message(_) => {

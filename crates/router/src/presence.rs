@@ -26,7 +26,9 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     if !flow.local_only {
         // The filters of the receiving side run on the nodes that have the sessions.
         for node in nodes_for(router, to) {
-            router.send_presence(node, std::slice::from_ref(to), &flow.stanza);
+            router
+                .forwarder
+                .send_presence(node, std::slice::from_ref(to), &flow.stanza);
         }
     }
     let sessions = router.directory().sessions(to.bare_str());
@@ -39,7 +41,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     router.screen_presence(&mut flow.stanza, &account);
     if let Some(from) = &flow.stanza.from
         && !router.hosts().contains(from.domain())
-        && !router.is_relay(from)
+        && !router.trust_policy.is_relay(from)
     {
         let cx = router.context();
         let features = router.features().iter();
@@ -50,7 +52,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
         let has_entered = session.jid == *to && router.note_room_presence(session, &flow.stanza);
         if is_meant && router.admit(session, &flow.stanza).is_continue() {
             router.note_room_viewers(session, &flow.stanza);
-            deliver::send_to_session(router, session, flow.stanza.clone());
+            router.forwarder.send_to_session(session, flow.stanza.clone());
         }
         if has_entered {
             router.send_kept(session);
@@ -83,7 +85,7 @@ async fn handle_for_account(
     let session = router.directory().sessions(to.bare_str()).into_iter().next();
     let account = match session {
         Some(session) => Some(session.account.clone()),
-        None => router.find_recipient(flow, to).await?,
+        None => router.accounts.find_recipient(flow, to).await?,
     };
     if account.is_none() {
         deliver::filter_for_unknown(router, flow)?;

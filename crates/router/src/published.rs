@@ -69,7 +69,7 @@ impl Context {
         if !has_hooks && !is_draining {
             return Some(message);
         }
-        let origin = router.origin(publisher).to_owned();
+        let origin = router.trust_policy.origin(publisher).to_owned();
         let permit = router.hook_queues.bytes.try_take(origin, message.size()).ok()?;
         queues.entry(publisher.to_bare()).or_default().push_back(Queued {
             message,
@@ -94,7 +94,7 @@ impl Context {
                 Ok(())
             };
             if let Err(error) = catch_panic(work).await {
-                self.router.trace_refusal(&queued.message, &error);
+                self.router.tracer.trace_refusal(&queued.message, &error);
             }
         }
     }
@@ -103,7 +103,7 @@ impl Context {
         let mut flow = Flow::new(message, None);
         flow.initiator = initiator;
         flow.publisher = Some(publisher.to_bare());
-        self.router.begin_trace(&mut flow);
+        self.router.tracer.begin_trace(&mut flow);
         self.router.route_flow(flow).await;
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 
-use crate::{Account, Flow, Router, async_trait};
+use crate::{Account, Accounts, Flow, async_trait, unavailable};
 
 /// The sources of accounts, as routing needs them.
 #[async_trait]
@@ -14,16 +14,16 @@ pub trait NewRecipients: Send + Sync {
     async fn create(&self, recipient: &Jid, payer: &str) -> Option<bool>;
 }
 
-impl Router {
+impl Accounts {
     /// Asks these sources about recipients without an account. Only the first call counts.
     pub fn use_sources(&self, sources: Arc<dyn NewRecipients>) {
-        let _ = self.accounts().sources.set(sources);
+        let _ = self.sources.set(sources);
     }
 
     pub(crate) async fn find_recipient(&self, flow: &Flow<'_>, to: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
-        let unavailable = |error| self.unavailable("looking up an account", &error);
-        let found = self.accounts().find(to).await.map_err(unavailable)?;
-        let (None, Some(sources), Some(from)) = (&found, self.accounts().sources.get(), &flow.stanza.from) else {
+        let failed = |error| unavailable("looking up an account", &error);
+        let found = self.find(to).await.map_err(failed)?;
+        let (None, Some(sources), Some(from)) = (&found, self.sources.get(), &flow.stanza.from) else {
             return Ok(found);
         };
         let is_request = matches!(
@@ -38,7 +38,7 @@ impl Router {
         let is_user = flow.sender.is_some_and(|sender| !sender.account.is_anonymous);
         let payer = if is_user { from.bare_str() } else { from.domain() };
         match sources.create(&to.to_bare(), payer).await {
-            Some(true) => self.accounts().find(to).await.map_err(unavailable),
+            Some(true) => self.find(to).await.map_err(failed),
             None if is_user => {
                 let text = "the server cannot ask its source of accounts about this address now; try again later";
                 Err(StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait))

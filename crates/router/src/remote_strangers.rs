@@ -119,7 +119,10 @@ impl Router {
         let Some(sender) = relayed_for.or(flow.stanza.from.as_ref().filter(is_remote)) else {
             return Ok(true);
         };
-        let trust = account.map_or_else(|| self.trust_of_server(sender), |account| self.trust(account, sender));
+        let trust = account.map_or_else(
+            || self.trust_policy.trust_of_server(sender),
+            |account| self.trust_policy.trust(account, sender),
+        );
         if trust != Trust::RemoteStranger {
             return Ok(true);
         }
@@ -140,14 +143,14 @@ impl Router {
                 return Ok(is_admitted);
             }
             _ if counts_as_message(&view, account) => {
-                let per_hour = self.trust_settings.load().domain_messages;
+                let per_hour = self.trust_policy.settings().domain_messages;
                 (&MESSAGES, rates.admit_message(sender, per_hour, now))
             }
             _ => (&REQUESTS, admit(&rates.requests).then_some(()).ok_or(DOMAIN_AT_LIMIT)),
         };
         let Err(text) = admitted else { return Ok(true) };
         self.note_excess(sender, limit);
-        self.trace_flow(flow, crate::Step::RateExceeded);
+        self.tracer.trace_flow(flow, crate::Step::RateExceeded);
         // A room reports only this error to the author.
         if relayed_for.is_some() {
             return Err(over_quota());
@@ -160,8 +163,8 @@ impl Router {
         let initiator = flow.initiator.as_ref()?;
         let message = &flow.stanza;
         let is_unrequested = matches!(message.kind, Kind::Message(_))
-            && self.is_relay(message.from.as_ref()?)
-            && account.is_none_or(|account| self.sender_of(account, message).trust.is_stranger());
+            && self.trust_policy.is_relay(message.from.as_ref()?)
+            && account.is_none_or(|account| self.trust_policy.sender_of(account, message).trust.is_stranger());
         is_unrequested.then_some(initiator)
     }
 }

@@ -7,8 +7,8 @@ use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, 
 use storage::LogDirection;
 
 use crate::{
-    FilterResult, Flow, Router, Session, Side, Step, deliver, message_store, panics::catch_panic,
-    pending_acks::StanzaNumber,
+    FilterResult, Flow, Router, Session, Side, Step, message_store, panics::catch_panic, pending_acks::StanzaNumber,
+    unavailable,
 };
 
 impl Router {
@@ -16,11 +16,11 @@ impl Router {
     pub(crate) async fn handle(self: Arc<Self>, sender: Arc<Session>, stanza: Stanza, number: Option<StanzaNumber>) {
         let mut flow = Flow::new(stanza, Some(&sender));
         flow.number = number;
-        self.begin_trace(&mut flow);
-        self.trace_returned_error(&flow.stanza);
+        self.tracer.begin_trace(&mut flow);
+        self.tracer.trace_returned_error(&flow.stanza);
         let outcome = match sender.account.profile(self.storage()).await {
             Ok(_) => catch_panic(self.send_for_client(&mut flow)).await,
-            Err(error) => Err(self.unavailable("loading the sender's account", &error)),
+            Err(error) => Err(unavailable("loading the sender's account", &error)),
         };
         self.finish(flow, outcome).await;
     }
@@ -41,7 +41,7 @@ impl Router {
             FilterResult::Continue => {}
         }
         if let Some(sender) = flow.sender
-            && let Some(limits) = self.young_limits(&sender.account)
+            && let Some(limits) = self.accounts.young_limits(&sender.account)
         {
             Box::pin(self.count_new_recipients(sender, &limits, &flow.stanza)).await?;
         }
@@ -99,7 +99,7 @@ impl Router {
         // Local accounts write the event when they take the message, and rooms have their own.
         let needs_event = self.storage().events().are_wanted(EventType::MessageSent)
             && !self.hosts().contains(to.domain())
-            && !self.is_relay(to);
+            && !self.trust_policy.is_relay(to);
         let id = (is_archived || needs_event).then(|| self.storage().log().next_id());
         let event = id.filter(|_| needs_event);
         let event = event.and_then(|id| self.sent_event(&flow.stanza, id, None));
@@ -107,7 +107,7 @@ impl Router {
         if let Some(row) = row {
             message_store::append_sent(self, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
             flow.keep_commit();
-            self.trace_flow(flow, Step::ArchivedForSender);
+            self.tracer.trace_flow(flow, Step::ArchivedForSender);
             message_store::throttle_sender(self, flow);
         } else {
             self.publish_for(flow, event)?;
@@ -146,15 +146,15 @@ impl Router {
 
     /// Routes a stanza created by the server or a feature. It has both addresses.
     pub async fn route(self: &Arc<Self>, stanza: Stanza) {
-        self.trace_returned_error(&stanza);
+        self.tracer.trace_returned_error(&stanza);
         self.route_for(stanza, None).await;
     }
 
     /// Like [`Self::route`], for a stanza of another server or of a component. Rules and hooks decide about it first.
     pub(crate) async fn route_incoming(self: &Arc<Self>, stanza: Stanza) {
-        self.trace_returned_error(&stanza);
+        self.tracer.trace_returned_error(&stanza);
         let mut flow = Flow::new(stanza, None);
-        self.begin_trace(&mut flow);
+        self.tracer.begin_trace(&mut flow);
         let outcome = catch_panic(self.screen_and_dispatch(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
@@ -163,7 +163,7 @@ impl Router {
     pub(crate) async fn route_for(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
         let mut flow = Flow::new(stanza, None);
         flow.initiator = initiator;
-        self.begin_trace(&mut flow);
+        self.tracer.begin_trace(&mut flow);
         self.route_flow(flow).await;
     }
 
@@ -183,7 +183,7 @@ impl Router {
     pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
             flow.release_acknowledgement();
-            self.trace_refusal(&flow.stanza, &error);
+            self.tracer.trace_refusal(&flow.stanza, &error);
             self.bounce(&flow.stanza, flow.sender, &error).await;
         }
         for effect in std::mem::take(&mut flow.effects) {
@@ -201,23 +201,11 @@ impl Router {
                 if matches!(answer.kind, Kind::Message(_)) {
                     self.copy_error(session, &answer);
                 }
-                deliver::send_to_session(self, session, answer);
+                self.forwarder.send_to_session(session, answer);
             }
             // This ends here, because an error is never answered with another error.
             None => Box::pin(self.route_bounce(answer)).await,
         }
-    }
-
-    /// Logs that the database failed to do `what`, and returns the error for the stanza that needed it.
-    #[must_use]
-    pub fn unavailable(&self, what: &str, error: &storage::StorageError) -> StanzaError {
-        tracing::warn!(target: "router", %error, "{what} failed");
-        monitoring::DATABASE_ERRORS.increment();
-        StanzaError::with_text(
-            Condition::InternalServerError,
-            "the server's database does not answer; try again later",
-        )
-        .of_type(protocol::ErrorType::Wait)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Counts of senders that write to strangers or hit limits. The operator must learn who they are.
 //!
-//! Each node counts in memory, by [origin](Router::origin). Stanzas between contacts are not counted.
+//! Each node counts in memory, by [origin](crate::TrustPolicy::origin). Stanzas between contacts are not counted.
 
 mod counts;
 mod table;
@@ -40,7 +40,7 @@ const LISTED_MAX: usize = 300;
 /// Timeout for the counts of another node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Senders by their [origin](Router::origin).
+/// Senders by their [origin](crate::TrustPolicy::origin).
 pub(crate) struct Senders {
     table: Table,
     logged: KeyedRate<String>,
@@ -72,7 +72,7 @@ impl Router {
     /// Nor call it for a total that senders share: whoever is refused there need not have filled it.
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.count(sender, |counts| counts.add_excess(limit.name));
-        let origin = self.origin(sender);
+        let origin = self.trust_policy.origin(sender);
         let logged = &self.senders.logged;
         if logged.try_spend(origin, LOG_RATE, Instant::now(), 1).is_ok() {
             tracing::warn!(target: "router", origin, limit = limit.name, "a sender has hit a limit");
@@ -101,29 +101,29 @@ impl Router {
         if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
             return;
         }
-        let view = self.view(&flow.stanza);
+        let view = self.trust_policy.view(&flow.stanza);
         let Some(author) = view.author().filter(|author| !is_known(author)) else {
             return;
         };
         let is_requested = || {
             let is_own_answer =
-                flow.initiator().is_none() && view.wrappers().next().is_some() && self.is_generated(flow);
+                flow.initiator().is_none() && view.wrappers().next().is_some() && self.trust_policy.is_generated(flow);
             is_own_answer || account.is_some_and(|account| is_solicited(account, &view))
         };
-        if self.trust_of_server(author).is_stranger() && !is_requested() {
+        if self.trust_policy.trust_of_server(author).is_stranger() && !is_requested() {
             self.count_for_stranger(author, &flow.stanza);
         }
     }
 
     fn count(&self, sender: &Jid, add: impl FnOnce(&mut SenderCounts)) {
-        let kind = match self.trust_of_server(sender) {
+        let kind = match self.trust_policy.trust_of_server(sender) {
             Trust::RemoteStranger if self.hosts().contains(sender.domain()) => SenderKind::Guests,
             Trust::RemoteStranger => SenderKind::Domain,
             Trust::LocalStranger => SenderKind::Account,
             Trust::Trusted | Trust::Contact => SenderKind::Trusted,
         };
         let table = &self.senders.table;
-        table.change(self.origin(sender), kind, Instant::now(), |counts| {
+        table.change(self.trust_policy.origin(sender), kind, Instant::now(), |counts| {
             counts.vote(sender);
             add(counts);
         });
@@ -132,7 +132,11 @@ impl Router {
     /// Lists the senders that write to strangers or hit limits, on all nodes.
     pub async fn senders(self: &Arc<Self>) -> SenderList {
         let ask = |node: u64| async move {
-            let answer = self.ask_service(node, SERVICE, &[], REQUEST_TIMEOUT).await.ok()?;
+            let answer = self
+                .forwarder
+                .ask_service(node, SERVICE, &[], REQUEST_TIMEOUT)
+                .await
+                .ok()?;
             frame::decode::<Vec<SenderCounts>>(node, &answer)
         };
         let answers = join_all(self.context().nodes().into_iter().map(ask)).await;

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use protocol::{Condition, Kind, Stanza, StreamError};
+use protocol::{Condition, Kind, Stanza};
 use storage::LogId;
 
 use crate::{
@@ -28,7 +28,8 @@ impl Router {
         self.wake_unconfirmed(session);
         let account = &session.account;
         for (row, origins) in account.in_flight().disconnect(session.generation) {
-            self.notify_released(account, &origins, row, MessageOutcome::Disconnected);
+            self.forwarder
+                .notify_released(account, &origins, row, MessageOutcome::Disconnected);
         }
         if matches!(session.inbox.remaining(), Remaining::Rows(_)) {
             self.spawn_replay(account.clone());
@@ -63,7 +64,8 @@ impl Router {
         let held = (is_replay_due || !waiting.is_empty()).then(|| self.hold_messages_of_others(session));
         for one in &mut waiting {
             if let Waiting::Whole(delivery) = one {
-                self.trace_delivery(session, delivery, crate::Step::NotAcknowledged);
+                self.tracer
+                    .trace_delivery(session, delivery, crate::Step::NotAcknowledged);
                 self.store_delivery(session, delivery).await;
             }
         }
@@ -83,7 +85,8 @@ impl Router {
         }
         for (row, origins) in account.in_flight().end(session.generation) {
             account.mark_waiting(row);
-            self.notify_released(account, &origins, row, MessageOutcome::GivenBack);
+            self.forwarder
+                .notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }
         // From now on the client can bind the resource again, and gets the messages from the log.
         session.set_ended();
@@ -105,17 +108,8 @@ impl Router {
     /// them; without one they stay stored.
     pub(crate) async fn give_back(self: &Arc<Self>, session: &Session, rows: &[LogId]) {
         rows.iter().for_each(|row| session.account.mark_waiting(*row));
-        self.unlock_messages(session, rows);
+        self.forwarder.unlock_messages(session, rows);
         self.replay_again(&session.account).await;
-    }
-
-    /// Releases rows that a session does not keep.
-    pub(crate) fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
-        let account = &session.account;
-        for row in rows {
-            let origins = account.in_flight().give_back(*row, session.generation);
-            self.notify_released(account, &origins, *row, MessageOutcome::GivenBack);
-        }
     }
 
     pub(crate) async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
@@ -142,19 +136,6 @@ impl Router {
                 }
             }
             _ => {}
-        }
-    }
-
-    /// Whether there are other nodes that clients can connect to.
-    #[must_use]
-    pub fn has_other_nodes(&self) -> bool {
-        !self.cluster_state().is_standalone() && !self.cluster_state().peers().nodes().is_empty()
-    }
-
-    /// Closes every session, because the server stops.
-    pub fn close_all(&self, reason: &StreamError) {
-        for session in self.directory().all() {
-            session.close(reason.clone());
         }
     }
 }

@@ -68,30 +68,35 @@ impl Router {
 
     fn judge_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Verdict {
         let message = &flow.stanza;
-        let view = self.view(message);
+        let view = self.trust_policy.view(message);
         let Some(author) = view.author() else {
             return Verdict::Deliver;
         };
-        if view.wrappers().next().is_some() && self.is_generated(flow) {
+        if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
             // The user did not ask for a notification that somebody else caused, as by subscribing the user to a node.
             return match account.zip(flow.initiator()) {
-                Some((account, cause)) if treatment(policy, self.trust(account, cause)).is_some() => Verdict::Drop,
+                Some((account, cause)) if treatment(policy, self.trust_policy.trust(account, cause)).is_some() => {
+                    Verdict::Drop
+                }
                 _ => Verdict::Deliver,
             };
         }
 
-        let trust = account.map_or_else(|| self.trust_of_server(author), |it| self.sender_of(it, message).trust);
+        let trust = account.map_or_else(
+            || self.trust_policy.trust_of_server(author),
+            |it| self.trust_policy.sender_of(it, message).trust,
+        );
         let Some(treatment) = treatment(policy, trust) else {
             return Verdict::Deliver;
         };
         // What a local room or pubsub service says itself is no text of a stranger.
-        let is_of_service = author.is_bare() && self.is_relay(author);
+        let is_of_service = author.is_bare() && self.trust_policy.is_relay(author);
         let is_wanted = account.is_some_and(|it| is_invitation_of_contact(it, message) || is_solicited(it, &view));
         if is_of_service || is_wanted {
             return Verdict::Deliver;
         }
         if message.kind.is_error() {
-            return match self.is_generated(flow) {
+            return match self.trust_policy.is_generated(flow) {
                 true => Verdict::Deliver,
                 false => Verdict::StripError,
             };
@@ -114,8 +119,8 @@ impl Router {
     /// capabilities (XEP-0115), which a call needs, or its error condition.
     pub(crate) fn screen_presence(&self, presence: &mut Stanza, account: &Arc<Account>) {
         let policy = self.stranger_policy(Some(account), &account.jid);
-        let is_screened =
-            policy != StrangerPolicy::Deliver && treatment(policy, self.sender_of(account, presence).trust).is_some();
+        let is_screened = policy != StrangerPolicy::Deliver
+            && treatment(policy, self.trust_policy.sender_of(account, presence).trust).is_some();
         if is_screened {
             match without_error_content(presence) {
                 Some(error) => *presence = error,
@@ -134,7 +139,10 @@ impl Router {
         let policy = self.stranger_policy(account, to);
         let from = flow.stanza.from.as_ref().filter(|_| policy != StrangerPolicy::Deliver);
         let Some(from) = from.map(Jid::to_bare) else { return };
-        let trust = account.map_or_else(|| self.trust_of_server(&from), |account| self.trust(account, &from));
+        let trust = account.map_or_else(
+            || self.trust_policy.trust_of_server(&from),
+            |account| self.trust_policy.trust(account, &from),
+        );
         let Some(treatment) = treatment(policy, trust) else {
             return;
         };
@@ -172,7 +180,7 @@ impl Router {
         if !may_have_held && to.domain() == account.jid.domain() || account.knows(to.bare_str()) {
             return false;
         }
-        let trust = self.trust(account, to);
+        let trust = self.trust_policy.trust(account, to);
         // Stanzas for local accounts are counted when they are received.
         if trust == Trust::RemoteStranger && !self.hosts().contains(to.domain()) {
             self.count_for_stranger(&account.jid, &flow.stanza);
@@ -205,7 +213,7 @@ impl Router {
             message.kind = Kind::Message(MessageType::Normal);
         }
         // A private message in a room is not held: the nickname may soon be another person's.
-        let can_hold = should_store(&message) && !self.is_relay(author);
+        let can_hold = should_store(&message) && !self.trust_policy.is_relay(author);
         match account {
             _ if treatment == Treatment::Refuse || !can_hold => Err(refused()),
             Some(account) if account.is_anonymous => Err(refused()),

@@ -10,7 +10,7 @@ use protocol::Jid;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Router, Session, SessionEntry,
+    Session, SessionEntry, SessionTable,
     bind::Holder,
     peers::frame::{self, Request},
 };
@@ -26,7 +26,7 @@ pub(crate) struct SuspendedSession {
     micros: u64,
 }
 
-impl Router {
+impl SessionTable {
     /// Finds the session of the account that has been suspended longest. Returns `None` if all have a connection.
     pub(crate) async fn longest_suspended(&self, account: &Jid) -> Option<Holder> {
         let elsewhere = self.suspended_elsewhere(account).await;
@@ -46,7 +46,7 @@ impl Router {
     }
 
     fn suspended_here(&self, account: &str) -> Option<(Instant, Arc<Session>)> {
-        let sessions = self.directory().sessions(account).into_iter();
+        let sessions = self.directory.sessions(account).into_iter();
         let suspended = sessions.filter_map(|session| Some((session.stats.disconnected_at()?, session)));
         suspended.min_by_key(|(since, _)| *since)
     }
@@ -54,15 +54,15 @@ impl Router {
     /// For each other node with sessions of the account, the one that has been suspended longest, and for how long in
     /// microseconds. A node that does not answer in time has none.
     async fn suspended_elsewhere(&self, account: &Jid) -> Vec<(u64, Holder)> {
-        let entries = self.cluster_state().remote_sessions.of(account.bare_str());
+        let entries = self.cluster_state.remote_sessions.of(account.bare_str());
         if entries.is_empty() {
             return Vec::new();
         }
         let request = frame::encode(&Request::LongestSuspended {
             account: account.bare_str(),
         });
-        let nodes = self.cluster_state().nodes_of(account);
-        let answers = self.cluster_state().peers().ask(nodes, request, REQUEST_TIMEOUT).await;
+        let nodes = self.cluster_state.nodes_of(account);
+        let answers = self.cluster_state.peers().ask(nodes, request, REQUEST_TIMEOUT).await;
         let named = answers.into_iter().filter_map(|(node, answer)| {
             let longest: Option<SuspendedSession> = frame::decode(node, &answer.ok()?)?;
             let SuspendedSession { generation, micros } = longest?;

@@ -1,16 +1,17 @@
 //! How a sender stands to a recipient. Every quota that others can fill is divided by it.
 //!
 //! Chat rooms and publish-subscribe are [relays](crate::Service::is_relay): they send what others have written. An
-//! account does not trust them for being here. [`Router::sender_of`] looks behind them where it can.
+//! account does not trust them for being here. [`TrustPolicy::sender_of`] looks behind them where it can.
 
 use std::{borrow::Cow, sync::Arc};
 
+use arc_swap::{ArcSwap, Guard};
 use protocol::{
     Jid, Kind, MessageType, Stanza, ns,
     xep::carbons::{self, Carbon},
 };
 
-use crate::{Account, Context, Router, TrustSettings, message_rules::is_archive_result};
+use crate::{Account, Hosts, Services, SessionTable, TrustSettings, message_rules::is_archive_result};
 
 /// How a sender stands to an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -22,14 +23,14 @@ pub enum Trust {
     Contact,
     /// Any other account of this server.
     LocalStranger,
-    /// Anybody else, guests included. They can invent addresses, so they count by [`Router::origin`].
+    /// Anybody else, guests included. They can invent addresses, so they count by [`TrustPolicy::origin`].
     RemoteStranger,
 }
 
 /// The party behind a stanza for an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sender<'a> {
-    /// Its address: see [`Router::author`].
+    /// Its address: see [`TrustPolicy::author`].
     pub jid: Cow<'a, Jid>,
     /// How it stands to the account.
     pub trust: Trust,
@@ -43,7 +44,29 @@ impl Trust {
     }
 }
 
-impl Router {
+/// Classifies senders as trusted, contacts or strangers.
+pub struct TrustPolicy {
+    pub(crate) hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    session_table: Arc<SessionTable>,
+    settings: ArcSwap<TrustSettings>,
+}
+
+impl TrustPolicy {
+    pub(crate) fn new(
+        hosts: &Arc<Hosts>,
+        services: &Arc<Services>,
+        session_table: &Arc<SessionTable>,
+        settings: TrustSettings,
+    ) -> Self {
+        Self {
+            hosts: hosts.clone(),
+            services: services.clone(),
+            session_table: session_table.clone(),
+            settings: ArcSwap::from_pointee(settings),
+        }
+    }
+
     /// How an address stands to an account. Its profile must be loaded, as it is for filters. For a stanza, use
     /// [`Self::sender_of`].
     #[must_use]
@@ -116,7 +139,7 @@ impl Router {
     pub fn origin<'a>(&self, sender: &'a Jid) -> &'a str {
         if self.is_local_account(sender) {
             sender.bare_str()
-        } else if self.services().is_local(sender.domain()) {
+        } else if self.services.is_local(sender.domain()) {
             sender.domain()
         } else {
             sender.registrable_domain()
@@ -126,30 +149,30 @@ impl Router {
     /// Whether an address belongs to a local service that [sends what others have written](crate::Service::is_relay).
     #[must_use]
     pub fn is_relay(&self, address: &Jid) -> bool {
-        self.services().is_relay(address.domain())
+        self.services.is_relay(address.domain())
     }
 
     /// Replaces the settings. They hold from the next stanza on.
     pub fn set_trust(&self, settings: TrustSettings) {
-        self.trust_settings.store(Arc::new(settings));
+        self.settings.store(Arc::new(settings));
     }
 
     /// Whether an address is that of a host, or belongs to a service or a component.
     fn is_server(&self, address: &Jid) -> bool {
-        match self.hosts().contains(address.domain()) {
+        match self.hosts.contains(address.domain()) {
             true => address.local().is_none(),
-            false => self.services().is_local(address.domain()),
+            false => self.services.is_local(address.domain()),
         }
     }
 
     fn is_named(&self, sender: &Jid) -> bool {
-        let settings = self.trust_settings.load();
+        let settings = self.settings();
         let mut named = settings.senders.iter().map(Jid::as_str);
         named.any(|named| named == sender.bare_str() || named == sender.domain())
     }
 
     fn is_local_account(&self, address: &Jid) -> bool {
-        self.hosts().contains(address.domain()) && !self.sharing.is_guest(address.bare_str())
+        self.hosts.contains(address.domain()) && !self.session_table.is_guest(address.bare_str())
     }
 
     fn kind_of_stranger(&self, sender: &Jid) -> Trust {
@@ -157,6 +180,11 @@ impl Router {
             true => Trust::LocalStranger,
             false => Trust::RemoteStranger,
         }
+    }
+
+    /// The current settings.
+    pub(crate) fn settings(&self) -> Guard<Arc<TrustSettings>> {
+        self.settings.load()
     }
 }
 
@@ -180,43 +208,4 @@ pub(crate) fn inviters(message: &Stanza) -> Vec<Jid> {
         inviters.extend(invitations.filter_map(|it| it.get("from")?.parse::<Jid>().ok()));
     }
     inviters
-}
-
-/// Trust.
-impl Context {
-    /// How an address stands to an account: [`Router::trust`].
-    #[must_use]
-    pub fn trust(&self, account: &Account, sender: &Jid) -> Trust {
-        self.router.trust(account, sender)
-    }
-
-    /// How a sender stands to this server and its services: [`Router::trust_of_server`].
-    #[must_use]
-    pub fn trust_of_server(&self, sender: &Jid) -> Trust {
-        self.router.trust_of_server(sender)
-    }
-
-    /// The party behind a stanza for an account: [`Router::sender_of`].
-    #[must_use]
-    pub fn sender_of<'a>(&self, account: &Account, stanza: &'a Stanza) -> Sender<'a> {
-        self.router.sender_of(account, stanza)
-    }
-
-    /// The sender of a stanza, or of the invitation in it: [`Router::author`].
-    #[must_use]
-    pub fn author<'a>(&self, stanza: &'a Stanza) -> Option<Cow<'a, Jid>> {
-        self.router.author(stanza)
-    }
-
-    /// The party that answers for a sender: [`Router::origin`].
-    #[must_use]
-    pub fn origin<'a>(&self, sender: &'a Jid) -> &'a str {
-        self.router.origin(sender)
-    }
-
-    /// Whether an address belongs to a local service that sends what others have written: [`Router::is_relay`].
-    #[must_use]
-    pub fn is_relay(&self, address: &Jid) -> bool {
-        self.router.is_relay(address)
-    }
 }

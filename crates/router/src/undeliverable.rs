@@ -26,7 +26,12 @@ impl Router {
     #[must_use]
     pub fn retry_time(&self, stanza: &Stanza) -> Duration {
         let is_for_client = stanza.to.as_ref().is_some_and(|to| !to.is_bare());
-        let is_from_room = || stanza.from.as_ref().is_some_and(|from| self.is_relay(from));
+        let is_from_room = || {
+            stanza
+                .from
+                .as_ref()
+                .is_some_and(|from| self.trust_policy.is_relay(from))
+        };
         match stanza.kind {
             _ if !is_for_client || !is_from_room() => Duration::ZERO,
             Kind::Iq(kind) if kind.is_request() => Duration::ZERO,
@@ -44,7 +49,7 @@ impl Router {
                 self.return_to_sender(&stanza, error).await;
                 continue;
             }
-            self.trace_refusal(&stanza, error);
+            self.tracer.trace_refusal(&stanza, error);
             if let Some(answer) = stanza.bounce(error)
                 && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
             {
@@ -56,13 +61,13 @@ impl Router {
 
     /// Returns an undeliverable stanza with an error to its sender, if that [expects an answer](expects_answer).
     pub async fn return_to_sender(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
-        self.trace_refusal(stanza, error);
+        self.tracer.trace_refusal(stanza, error);
         self.return_error(stanza, error).await;
     }
 
     /// Like [`Self::return_to_sender`], for a stanza that is malformed or too large.
     pub async fn refuse_malformed(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
-        self.trace_malformed(stanza, error);
+        self.tracer.trace_malformed(stanza, error);
         self.return_error(stanza, error).await;
     }
 

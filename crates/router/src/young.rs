@@ -14,6 +14,7 @@ use storage::{StorageError, YoungUse};
 
 use crate::{
     Account, ContentBarrier, Context, Router, Session, StanzaView, database_timeout::within_timeout, should_store,
+    unavailable,
 };
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -101,22 +102,6 @@ impl Account {
 }
 
 impl Router {
-    /// The limits of a sender, if it is young or a guest.
-    pub(crate) fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
-        let limits = account.young.load();
-        let limits = limits.as_ref().filter(|it| self.storage().now() < it.until);
-        limits.cloned()
-    }
-
-    /// Whether the sender of a stanza is a young account. It has logged in, so this needs no database.
-    pub(crate) fn is_young_sender(&self, sender: &Jid) -> bool {
-        let account = self.accounts().cached(sender.bare_str());
-        let until = account
-            .filter(|it| !it.is_anonymous)
-            .and_then(|it| *it.young_until.lock());
-        until.is_some_and(|until| self.storage().now() < until)
-    }
-
     /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
     /// here: the sender decides what is in its roster.
     ///
@@ -141,7 +126,7 @@ impl Router {
             }
             sender.add_cost(QUERY_COST);
             let counted = within_timeout(self.count_recipient(sender, limits, to, is_answer)).await;
-            if !counted.map_err(|error| self.unavailable("counting a new recipient", &error))? {
+            if !counted.map_err(|error| unavailable("counting a new recipient", &error))? {
                 let who = if account.is_anonymous { "guests" } else { "new accounts" };
                 let max = limits.recipients_per_hour;
                 let text = format!("{who} may write to {max} new addresses in an hour; try again later");
@@ -182,7 +167,7 @@ impl Router {
             return Ok(true);
         }
         // An administrator may have ended the limits since the login.
-        let has_ended = !account.is_anonymous && !self.is_young(account).await?;
+        let has_ended = !account.is_anonymous && !self.accounts.is_young(account).await?;
         if has_ended {
             account.set_young_limits(None);
         }
@@ -191,7 +176,8 @@ impl Router {
 
     /// Whether the archive of the sender has a message of this recipient. A room does not speak for its occupants.
     async fn has_written_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
-        let is_room = self.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
+        let is_room =
+            self.trust_policy.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
         if is_room || sender.account.is_anonymous {
             return Ok(false);
         }
@@ -218,14 +204,6 @@ impl Router {
         direct.into_iter().chain(named_recipients(stanza)).collect()
     }
 
-    /// Asks the database, because the account's sessions may be on other nodes.
-    async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
-        let origin = self.storage().accounts().origin(account.id).await?;
-        let until = origin.and_then(|origin| origin.young_until);
-        *account.young_until.lock() = Some(until.unwrap_or_default());
-        Ok(until.is_some_and(|until| self.storage().now() < until))
-    }
-
     /// Counts an amount against a daily quota, if the account is young. Returns `false` if it exceeds `max`.
     async fn count_daily(&self, account: &Account, limit: &Limit, amount: u64, max: u32) -> Result<bool, StanzaError> {
         let used = YoungUse {
@@ -236,9 +214,9 @@ impl Router {
             period: DAY,
         };
         let accounts = self.storage().accounts();
-        let counted = async { Ok(!self.is_young(account).await? || accounts.count_young_use(&used).await?) };
+        let counted = async { Ok(!self.accounts.is_young(account).await? || accounts.count_young_use(&used).await?) };
         let counted = within_timeout(counted).await;
-        counted.map_err(|error| self.unavailable("checking the limits of a new account", &error))
+        counted.map_err(|error| unavailable("checking the limits of a new account", &error))
     }
 
     fn refuse_young(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {
@@ -253,7 +231,7 @@ impl Context {
     /// Whether the sender of a stanza is a young account of this server.
     #[must_use]
     pub fn is_young_sender(&self, sender: &Jid) -> bool {
-        self.router.is_young_sender(sender)
+        self.router.accounts.is_young_sender(sender)
     }
 
     /// Whether an account is young, also without a session. The database is asked once while the account is in memory.
@@ -264,7 +242,7 @@ impl Context {
         let known = *account.young_until.lock();
         match known {
             Some(until) => Ok(self.storage().now() < until),
-            None => self.router.is_young(account).await,
+            None => self.router.accounts.is_young(account).await,
         }
     }
 

@@ -147,7 +147,13 @@ impl Server {
         let mut asked = JoinSet::new();
         for node in self.router.context().nodes() {
             let (server, request) = (self.clone(), request.clone());
-            asked.spawn(async move { server.router.ask_service(node, NAME, &request, ANSWER_TIMEOUT).await });
+            asked.spawn(async move {
+                server
+                    .router
+                    .forwarder()
+                    .ask_service(node, NAME, &request, ANSWER_TIMEOUT)
+                    .await
+            });
         }
         let decode = |answer: Bytes| postcard::from_bytes(&answer).ok();
         let answers = asked.join_all().await;

@@ -95,7 +95,7 @@ impl Server {
         let message = postcard::to_allocvec(&Message::Retry(remote)).expect("it has texts only");
         for node in self.router.context().nodes() {
             // A node that does not get it tries again after its pause.
-            let _ = self.router.send_to_service(node, NAME, &message);
+            let _ = self.router.forwarder().send_to_service(node, NAME, &message);
         }
     }
 
@@ -119,7 +119,9 @@ impl Server {
         }
         let pair = Pair::of(from, to);
         monitoring::S2S_STANZAS_SENT.increment();
-        self.router.trace_outgoing(stanza, router::Step::QueuedForServer);
+        self.router
+            .tracer()
+            .trace_outgoing(stanza, router::Step::QueuedForServer);
         let cause = initiator.unwrap_or(to);
         let retry_time = self.router.retry_time(stanza);
         let push = || {

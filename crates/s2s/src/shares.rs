@@ -79,7 +79,7 @@ pub(crate) const DOMAIN_BYTES: Limit = Limit {
 /// The party that a stanza counts for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Party<'a> {
-    /// Its [origin](Router::origin).
+    /// Its [origin](router::TrustPolicy::origin).
     pub(crate) origin: &'a str,
     pub(crate) is_remote: bool,
 }
@@ -102,9 +102,9 @@ impl<'a> Party<'a> {
     /// The party of this initiator or recipient; `None` if it is at another server and trusted.
     pub(crate) fn of(router: &Router, jid: &'a Jid) -> Option<Self> {
         let is_remote = !router.services().is_local(jid.domain());
-        let is_exempt = is_remote && router.trust_of_server(jid) == Trust::Trusted;
+        let is_exempt = is_remote && router.trust_policy().trust_of_server(jid) == Trust::Trusted;
         (!is_exempt).then(|| Self {
-            origin: router.origin(jid),
+            origin: router.trust_policy().origin(jid),
             is_remote,
         })
     }

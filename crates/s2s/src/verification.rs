@@ -163,7 +163,7 @@ fn take_for_domain(
     addresses: &[Address],
 ) -> Result<Option<Permit<String>>, limits::Full> {
     let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(assertion.source);
-    let is_trusted = |domain: Jid| server.router.trust_of_server(&domain) == Trust::Trusted;
+    let is_trusted = |domain: Jid| server.router.trust_policy().trust_of_server(&domain) == Trust::Trusted;
     if addresses.iter().any(is_source) || assertion.domains.from.parse().is_ok_and(is_trusted) {
         return Ok(None);
     }

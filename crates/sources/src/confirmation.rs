@@ -85,7 +85,9 @@ impl Sources {
         let (accounts, host) = (self.storage.accounts(), self.host_id(&source.host).await?);
         for (account, name) in accounts.end_access_by_source(host, &source.name).await? {
             if let Ok(jid) = Jid::from_parts(Some(&name), &source.host, None)
-                && self.router().is_some_and(|router| router.has_sessions(&jid))
+                && self
+                    .router()
+                    .is_some_and(|router| router.session_table().has_sessions(&jid))
             {
                 self.access_changed(&jid, account).await;
             }

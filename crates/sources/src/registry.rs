@@ -75,7 +75,7 @@ impl Sources {
     /// Lets changes reach the sessions of this router, and answers its questions about recipients.
     pub fn connect(self: &Arc<Self>, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
-        router.use_sources(Arc::<Self>::clone(self));
+        router.accounts().use_sources(Arc::<Self>::clone(self));
     }
 
     /// Uses these sources from now on. Those that have not changed keep their connections and keys.

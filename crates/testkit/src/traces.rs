@@ -14,7 +14,11 @@ pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: i64) ->
         until: i64::MAX,
         near: since,
     };
-    router.find_traces(&query).await.expect("the database answers")
+    router
+        .trace_search()
+        .find_traces(&query)
+        .await
+        .expect("the database answers")
 }
 
 /// One line for each message between two addresses, such as `from-client(orchard) archived refused[not-allowed]`. It has

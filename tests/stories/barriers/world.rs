@@ -142,7 +142,7 @@ impl World {
 
     /// Sets the messages per domain and hour; 0 means unlimited.
     fn limit_remote_strangers(&self, domain_messages: u32) {
-        self.server.harness.router.set_trust(TrustSettings {
+        self.server.harness.router.trust_policy().set_trust(TrustSettings {
             domain_messages,
             ..TrustSettings::default()
         });

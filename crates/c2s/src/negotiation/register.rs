@@ -150,7 +150,7 @@ impl Negotiation {
             Ok(registered) => registered,
             Err(error) => return Ok(Err(refusal(&error))),
         };
-        self.server.router.forget_account(&jid);
+        self.server.router.accounts().forget_account(&jid);
         self.has_registered = true;
         if let Some((inviter, address)) = invited.and_then(|it| it.invitation.account)
             && let Ok(address) = address.parse::<Jid>()

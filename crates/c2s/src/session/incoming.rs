@@ -67,7 +67,7 @@ impl ConnectedStream {
         }
         let Malformed { mut stanza, error } = malformed;
         stanza.from = Some(self.bound.session.jid.clone());
-        self.server.router.trace_malformed(&stanza, &error);
+        self.server.router.tracer().trace_malformed(&stanza, &error);
         self.answer(refusal(&stanza, &error));
     }
 
@@ -120,7 +120,10 @@ impl ConnectedStream {
                 let acknowledged = management.outbox.receive_ack(element)?;
                 let acknowledged = acknowledged.inspect(|delivery| {
                     bound.session.confirm(delivery);
-                    (server.router).trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
+                    server
+                        .router
+                        .tracer()
+                        .trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
                 });
                 let rows = acknowledged.filter_map(|delivery| delivery.log_id).collect();
                 bound.session.stats.set_unacked(management.outbox.unacked().len());

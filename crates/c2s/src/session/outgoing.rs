@@ -28,7 +28,10 @@ impl ConnectedStream {
         if !self.bound.unwritten.is_empty() {
             let written = mem::take(&mut self.bound.unwritten);
             for delivery in &written {
-                (self.server.router).trace_delivery(&self.bound.session, delivery, router::Step::Written);
+                self.server
+                    .router
+                    .tracer()
+                    .trace_delivery(&self.bound.session, delivery, router::Step::Written);
             }
             written.iter().for_each(|delivery| self.bound.session.confirm(delivery));
             let rows = written.into_iter().filter_map(|delivery| delivery.log_id).collect();
@@ -91,7 +94,7 @@ impl ConnectedStream {
             if session.capture.is_open() {
                 session.capture.record(Direction::Out, &delivery.stanza);
             }
-            self.server.router.trace_sent(session, delivery);
+            self.server.router.tracer().trace_sent(session, delivery);
             self.connection.write_stanza(&delivery.stanza);
             self.bound.mark_sent();
         }

@@ -213,7 +213,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let permit = session.inbox.reserve_answer(request.stanza.size()).await;
     let _permit = permit.ok_or_else(too_slow)?;
     let message_of = |row: &StoredMessage| {
-        read_message(account, row).inspect(|message| request.cx.trace_fetched(session, message, row.id))
+        read_message(account, row).inspect(|message| request.cx.tracer().trace_fetched(session, message, row.id))
     };
     let mut archive = archive_of(settings, account.id.into(), &message_of);
     archive.page_max = page_max(settings, session);

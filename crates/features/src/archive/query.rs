@@ -138,7 +138,10 @@ impl Archive<'_> {
         let unavailable = |error| cx.unavailable("reading an archive", &error);
         cx.complete_log().await.map_err(unavailable)?;
         let archives = cx.features().find::<Archives>().ok_or(Condition::ServiceUnavailable)?;
-        let _permit = archives.reads.take(cx.origin(reader).to_owned(), 1).await;
+        let _permit = archives
+            .reads
+            .take(cx.trust_policy().origin(reader).to_owned(), 1)
+            .await;
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {

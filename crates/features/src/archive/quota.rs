@@ -213,7 +213,8 @@ async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -
         let parties = account.as_ref().zip(peer.parse::<Jid>().ok());
         // A room of this server is known, but not the occupants who write through it.
         parties.is_some_and(|(account, peer)| {
-            cx.trust_of_server(&peer).is_stranger() && !cx.trust(account, &peer).is_stranger()
+            cx.trust_policy().trust_of_server(&peer).is_stranger()
+                && !cx.trust_policy().trust(account, &peer).is_stranger()
         })
     };
     let bounds = (max_bytes, max_bytes / ORIGINS as u64);

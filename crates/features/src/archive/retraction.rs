@@ -62,7 +62,10 @@ impl Retractions {
         let new = Range {
             first: row,
             last: row,
-            origin: cx.origin(message.from.as_ref().unwrap_or(&account.jid)).to_owned(),
+            origin: cx
+                .trust_policy()
+                .origin(message.from.as_ref().unwrap_or(&account.jid))
+                .to_owned(),
         };
         match self.waiting.lock().entry(owner) {
             Entry::Vacant(entry) => _ = entry.insert(Some(new)),

@@ -132,7 +132,7 @@ async fn answer(
             return Err(Condition::RecipientUnavailable.into());
         }
         None => {
-            let origin = cx.origin(client).to_owned();
+            let origin = cx.trust_policy().origin(client).to_owned();
             let permit = archives
                 .remote_queries
                 .try_take(origin.clone(), query.size() + TASK_BYTES);

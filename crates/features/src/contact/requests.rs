@@ -71,7 +71,7 @@ fn fits<'a>(
     waiting: impl Iterator<Item = &'a Jid>,
     settings: &RosterSettings,
 ) -> bool {
-    let (trust, max) = (cx.trust(account, from), settings.max_requests);
+    let (trust, max) = (cx.trust_policy().trust(account, from), settings.max_requests);
     if !trust.is_stranger() {
         // At its first start, a gateway asks for a whole roster.
         return waiting.count() < settings.max_items + max;
@@ -79,17 +79,20 @@ fn fits<'a>(
     let (mut local, mut remote) = (0, 0);
     let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
     for other in waiting {
-        match cx.trust(account, other) {
+        match cx.trust_policy().trust(account, other) {
             Trust::LocalStranger => local += 1,
             Trust::RemoteStranger => {
                 remote += 1;
-                domains.entry(cx.origin(other)).or_insert((other, 0)).1 += 1;
+                domains.entry(cx.trust_policy().origin(other)).or_insert((other, 0)).1 += 1;
             }
             Trust::Trusted | Trust::Contact => {}
         }
     }
     let share = max.div_ceil(DOMAIN_PART);
-    if domains.get(cx.origin(from)).is_some_and(|(_, count)| *count >= share) {
+    if domains
+        .get(cx.trust_policy().origin(from))
+        .is_some_and(|(_, count)| *count >= share)
+    {
         cx.note_excess(from, &REQUESTS);
         return false;
     }

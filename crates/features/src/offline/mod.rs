@@ -88,7 +88,7 @@ impl MessageStore for Offline {
             }
             return FilterResult::Continue;
         }
-        cx.trace(message, Step::QuotaFull);
+        cx.tracer().trace(message, Step::QuotaFull);
         match settings.policy {
             OfflinePolicy::StoreOrDrop | OfflinePolicy::Drop => {
                 monitoring::OFFLINE_MESSAGES_DROPPED.increment();
@@ -154,7 +154,7 @@ async fn handle_undelivered(
     let decision = decide(settings.policy, &message.stanza);
     let (quota, stanza) = (&feature.quota, &message.stanza);
     if matches!(decision, Decision::Bounce | Decision::Drop) || account.is_some_and(|account| account.is_anonymous) {
-        cx.trace(stanza, Step::NotStored);
+        cx.tracer().trace(stanza, Step::NotStored);
     }
     let has_room = match (decision, account) {
         (Decision::Bounce, _) => return Err(bounce()),
@@ -165,7 +165,7 @@ async fn handle_undelivered(
         (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.take_missing(cx, to, stanza, &settings)),
     };
     if !has_room && account.is_some() {
-        cx.trace(stanza, Step::QuotaFull);
+        cx.tracer().trace(stanza, Step::QuotaFull);
     }
     match account {
         Some(account) if has_room => feature.store(cx, account, message).await,
@@ -297,14 +297,14 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         return SendResult::Skipped;
     };
     if cx.blocklist().refuses(&stanza) {
-        cx.trace(&stanza, Step::BlockedByServer);
+        cx.tracer().trace(&stanza, Step::BlockedByServer);
         cx.discard_message(session, row.id);
         return SendResult::Skipped;
     }
     let is_read = row.is_archived && session.reads_from_archive(row.id);
     if is_read || is_from_blocked(cx, account, &stanza) {
         if !is_read {
-            cx.trace(&stanza, Step::BlockedByRecipient);
+            cx.tracer().trace(&stanza, Step::BlockedByRecipient);
         }
         cx.storage().log().acknowledge(account.id, [row.id]);
         session.release_message(row.id);
@@ -326,7 +326,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
 /// Whether the sender is blocked. Then the message is not delivered, even if it is older than the block (XEP-0191
 /// §3.3).
 fn is_from_blocked(cx: &Context, account: &Account, stanza: &Stanza) -> bool {
-    let author = cx.author(stanza);
+    let author = cx.trust_policy().author(stanza);
     let mut senders = stanza.from.iter().chain(author.as_deref());
     senders.any(|sender| {
         account

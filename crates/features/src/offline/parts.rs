@@ -83,10 +83,13 @@ pub(super) struct Demand {
 
 impl Demand {
     pub(super) fn of(cx: &Context, account: &Account, message: &Stanza, settings: &OfflineSettings) -> Self {
-        let sender = cx.sender_of(account, message);
+        let sender = cx.trust_policy().sender_of(account, message);
         let from = message.from.as_ref().unwrap_or(&account.jid);
         let is_young = sender.trust == Trust::LocalStranger && cx.is_young_sender(&sender.jid);
-        let (is_relayed, is_cheap) = (cx.is_relay(from), is_young || sender.trust == Trust::RemoteStranger);
+        let (is_relayed, is_cheap) = (
+            cx.trust_policy().is_relay(from),
+            is_young || sender.trust == Trust::RemoteStranger,
+        );
         let is_of_room = message.kind == Kind::Message(MessageType::Groupchat);
         let twentieths = |part| match (part, sender.trust.is_stranger()) {
             (Part::Trusted, _) => TRUSTED,
@@ -154,7 +157,7 @@ pub(super) fn holds_much(parts: &[Part], used: LogUsage, settings: &OfflineSetti
 
 /// The parts in which the stored messages of a bare JID count.
 pub(super) async fn parts_of_stored(cx: &Context, account: &Account, peer: &Jid) -> Result<Vec<Part>, StorageError> {
-    if cx.trust(account, peer) != Trust::LocalStranger || cx.is_relay(peer) {
+    if cx.trust_policy().trust(account, peer) != Trust::LocalStranger || cx.trust_policy().is_relay(peer) {
         return Ok(parts_of(cx, account, peer, false));
     }
     let is_young = match cx.find_account(peer).await? {
@@ -172,10 +175,14 @@ pub(super) async fn parts_of_stored(cx: &Context, account: &Account, peer: &Jid)
 /// The parts for the `from` of a message, the sender's own one last. The log knows no more of its sender.
 fn parts_of(cx: &Context, account: &Account, from: &Jid, is_young: bool) -> Vec<Part> {
     let own = sender(from.bare_str());
-    match cx.trust(account, from) {
+    match cx.trust_policy().trust(account, from) {
         Trust::Trusted if from.bare_str() != account.jid.as_str() => vec![Part::Trusted],
-        Trust::RemoteStranger => vec![Part::Quota, Part::RemoteStrangers, sender(cx.origin(from))],
-        _ if cx.is_relay(from) => vec![Part::Quota, Part::LocalStrangers, Part::Relays, own],
+        Trust::RemoteStranger => vec![
+            Part::Quota,
+            Part::RemoteStrangers,
+            sender(cx.trust_policy().origin(from)),
+        ],
+        _ if cx.trust_policy().is_relay(from) => vec![Part::Quota, Part::LocalStrangers, Part::Relays, own],
         Trust::LocalStranger if is_young => vec![Part::Quota, Part::LocalStrangers, Part::Young, own],
         Trust::LocalStranger => vec![Part::Quota, Part::LocalStrangers, own],
         Trust::Trusted | Trust::Contact => vec![Part::Quota, own],

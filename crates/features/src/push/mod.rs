@@ -52,7 +52,10 @@ impl Push {
             TASKS.count_refusal();
             return false;
         }
-        let (is_young, origin) = (cx.is_young_sender(&alert.author), cx.origin(&alert.author));
+        let (is_young, origin) = (
+            cx.is_young_sender(&alert.author),
+            cx.trust_policy().origin(&alert.author),
+        );
         self.strangers
             .try_spend(account.id, device, alert.trust, is_young, origin)
     }
@@ -119,7 +122,10 @@ impl router::Push for Push {
     fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
         let summary = summary(alert, &self.settings.load().push);
         for device in devices {
-            let trace = |step| cx.trace_device(alert.trace, step, &device.resource, &device.service);
+            let trace = |step| {
+                cx.tracer()
+                    .trace_device(alert.trace, step, &device.resource, &device.service);
+            };
             if !self.admit(cx, account, device, alert) {
                 trace(Step::NoPushAtLimit);
                 continue;
@@ -145,7 +151,7 @@ impl router::Push for Push {
 /// Whether an address may get notifications. They come from the host, which everybody here trusts. So they must reach
 /// no client: not directly, and not by way of a room.
 fn can_be_service(cx: &Context, address: &Jid) -> bool {
-    address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.is_relay(address)
+    address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.trust_policy().is_relay(address)
 }
 
 async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> Result<(), StorageError> {

@@ -61,7 +61,9 @@ impl Notifier {
             Ok(()) => (Step::PushAccepted, service.clone()),
             Err(error) => (Step::PushFailed, format!("{} ({service})", reason(error))),
         };
-        self.cx.trace_device(trace, step, &self.device.resource, &detail);
+        self.cx
+            .tracer()
+            .trace_device(trace, step, &self.device.resource, &detail);
     }
 
     /// The registration as it is now; `None` if it was removed.

@@ -38,7 +38,7 @@ async fn set_user(harness: &Harness, policy: Option<StrangerPolicy>) {
         harness.router.storage().stranger_policies(),
     );
     policies.set_for_account(id, policy).await.unwrap();
-    harness.router.reload_profile(JULIET);
+    harness.router.accounts().reload_profile(JULIET);
 }
 
 /// A host with this policy, at which Juliet is online.

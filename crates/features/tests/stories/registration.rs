@@ -57,7 +57,7 @@ async fn a_login_to_a_deleted_account_does_not_replace_its_successor() {
     let old = harness.account("romeo@localhost").await.id;
     let deleted = harness.router.storage().accounts().delete(old).await;
     assert!(deleted.expect("the database answers"));
-    harness.router.forget_account(&romeo);
+    harness.router.accounts().forget_account(&romeo);
     let new = harness.account("romeo@localhost").await.id;
     assert_eq!(accounts.get_or_insert(old, &romeo).id, old);
     let found = accounts.find(&romeo).await.expect("the database answers");

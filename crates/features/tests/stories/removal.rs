@@ -76,7 +76,7 @@ async fn an_approval_ends_with_the_account_that_it_was_for() {
             harness.router.prepare_account_deletion(&account).await;
             let deleted = harness.router.storage().accounts().delete(account.id).await;
             assert!(deleted.expect("the database answers"));
-            harness.router.forget_account(&jid(contact));
+            harness.router.accounts().forget_account(&jid(contact));
         }
         juliet.skips();
         assert!(!roster(&mut juliet).await.contains("approved='true'"), "{contact}");

@@ -158,7 +158,7 @@ async fn users_of_other_servers_search_only_if_they_are_trusted() {
     let harness = Harness::open().await;
     let _residents = residents(&harness).await;
     let others = OtherServers::of(&harness.router);
-    harness.router.set_trust(TrustSettings {
+    harness.router.trust_policy().set_trust(TrustSettings {
         senders: vec![jid("partner.example")],
         ..TrustSettings::default()
     });

@@ -413,7 +413,7 @@ async fn a_deleted_account_leaves_the_rosters_of_its_group() {
     juliet.leaves().await;
     let accounts = harness.router.storage().accounts();
     assert!(accounts.delete(account.id).await.expect("the database answers"));
-    harness.router.forget_account(&account.jid);
+    harness.router.accounts().forget_account(&account.jid);
     romeo.receives("<presence type='unavailable' from='juliet@localhost/balcony' to='romeo@localhost'/>");
     refresh(&harness).await;
     romeo.receives(&push(

@@ -49,7 +49,7 @@ async fn a_trace_says_why_a_message_was_stopped() {
         .set_for_account(nurse, Some(StrangerPolicy::Hold))
         .await
         .unwrap();
-    router.reload_profile("nurse@localhost");
+    router.accounts().reload_profile("nurse@localhost");
     harness.make_contacts(ROMEO, JULIET).await;
     harness.arrives(&chat(JULIET, ROMEO, "fills the quota")).await;
 
@@ -189,7 +189,7 @@ async fn traces_outlive_a_restart_and_a_search_reports_a_crash() {
     let router = site.start(1 << 30).await;
     send(&router, ROMEO, JULIET, "before the stop").await;
     site.set_minute(10);
-    router.end_traces().await.unwrap();
+    router.tracer().end_traces().await.unwrap();
 
     site.set_minute(20);
     let router = site.start(1 << 30).await;
@@ -243,17 +243,17 @@ async fn floods_push_out_no_traces_of_others_and_their_gaps_are_reported() {
     for number in 0..2_000 {
         let message = chat(&format!("a@d{number}.example"), JULIET, "spam");
         let message = Stanza::parse(message.as_bytes()).unwrap();
-        (0..20).for_each(|_| router.trace_refusal(&message, &error));
+        (0..20).for_each(|_| router.tracer().trace_refusal(&message, &error));
     }
     send(&router, ROMEO, JULIET, "late").await;
     let (ids, gaps) = found(&router, ROMEO).await;
     assert_eq!(ids, ["early", "late"]);
     assert!(gaps.contains(&(GapCause::OverflowOfStrangers, 60, 60)), "{gaps:?}");
-    router.set_trace(TraceSettings {
+    router.tracer().set_trace(TraceSettings {
         max_bytes: 1 << 20,
         ..TraceSettings::default()
     });
-    router.trim_traces().await.unwrap();
+    router.tracer().trim_traces().await.unwrap();
     assert_eq!(found(&router, ROMEO).await.0, ids);
     let (ids, gaps) = found(&router, REMOTE).await;
     assert!(
@@ -277,7 +277,7 @@ async fn traces_go_with_their_account_with_time_and_with_the_setting() {
     accounts.delete(romeo.unwrap()).await.unwrap();
     assert_eq!(found(&router, ROMEO).await, (vec![], vec![]));
     site.set_minute(61);
-    router.trim_traces().await.unwrap();
+    router.tracer().trim_traces().await.unwrap();
     let left = stored(&site.storage).await;
     assert!(left.contains("of Paris") && !left.contains("Romeo"));
     assert_eq!(site.storage.traces().notes(TraceNoteKind::Erased, 0).await.unwrap(), []);
@@ -285,20 +285,20 @@ async fn traces_go_with_their_account_with_time_and_with_the_setting() {
     send(&router, REMOTE, JULIET, "later").await;
     found(&router, REMOTE).await;
     site.set_minute(3 * 24 * 60 + 1);
-    router.trim_traces().await.unwrap();
+    router.tracer().trim_traces().await.unwrap();
     assert_eq!(
         found(&router, REMOTE).await,
         (vec!["later".to_owned()], vec![(GapCause::TooOld, 0, 1)])
     );
     assert!(!stored(&site.storage).await.contains("of Paris"));
 
-    router.set_trace(TraceSettings {
+    router.tracer().set_trace(TraceSettings {
         keep_days: 0,
         ..TraceSettings::default()
     });
-    router.trim_traces().await.unwrap();
+    router.tracer().trim_traces().await.unwrap();
     send(&router, REMOTE, JULIET, "unrecorded").await;
-    router.end_traces().await.unwrap();
+    router.tracer().end_traces().await.unwrap();
     assert_eq!(stored(&site.storage).await, "");
 }
 

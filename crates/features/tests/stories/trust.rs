@@ -19,7 +19,7 @@ const MUC_USER: &str = "http://jabber.org/protocol/muc#user";
 async fn trust(harness: &Harness, sender: &str) -> Trust {
     let juliet = harness.account("juliet@localhost").await;
     juliet.profile(harness.router.storage()).await.expect("it loads");
-    harness.router.trust(&juliet, &jid(sender))
+    harness.router.trust_policy().trust(&juliet, &jid(sender))
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn somebody_that_a_user_has_written_to_stays_a_contact_without_memory_and_
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(stored().await, [ROSALINE], "a message to a contact writes nothing");
-    harness.router.forget_account(&jid("juliet@localhost"));
+    harness.router.accounts().forget_account(&jid("juliet@localhost"));
     assert_eq!(trust(&harness, ROSALINE).await, Trust::Contact);
 }
 
@@ -115,7 +115,7 @@ async fn the_server_its_components_and_named_senders_are_trusted() {
     let services = harness.router.services();
     let _gateway = services.register("irc.localhost", Arc::new(OtherServers::default()));
     let _guest = harness.guest("guest@localhost/x").await;
-    harness.router.set_trust(TrustSettings {
+    harness.router.trust_policy().set_trust(TrustSettings {
         senders: ["bot@localhost", "partner.example"].map(jid).to_vec(),
         ..TrustSettings::default()
     });
@@ -131,7 +131,7 @@ async fn the_server_its_components_and_named_senders_are_trusted() {
     ] {
         let found = trust(&harness, sender).await;
         assert_eq!(
-            (found, harness.router.origin(&jid(sender))),
+            (found, harness.router.trust_policy().origin(&jid(sender))),
             (expected, origin),
             "{sender}"
         );
@@ -171,7 +171,10 @@ async fn a_stranger_gains_no_trust_by_way_of_a_local_service() {
     ] {
         let xml = format!("<message type='{kind}' from='{from}'>{inside}</message>");
         let message = Stanza::parse(xml.as_bytes()).expect("it is valid");
-        let sender = harness.router.sender_of(&juliet.session.account, &message);
+        let sender = harness
+            .router
+            .trust_policy()
+            .sender_of(&juliet.session.account, &message);
         assert_eq!(sender.trust, expected, "{xml}");
     }
 }
@@ -207,7 +210,7 @@ async fn a_property_says_whose_requests_reach_a_client() {
             ('e', IqSenders::Everybody),
         ] {
             let senders = Vec::new();
-            harness.router.set_trust(TrustSettings {
+            harness.router.trust_policy().set_trust(TrustSettings {
                 senders,
                 iq_senders,
                 ..TrustSettings::default()
@@ -234,7 +237,7 @@ async fn an_administrator_opens_a_bot_or_a_host_to_the_requests_of_guests() {
         ("leader@localhost", [true, false]),
         ("localhost", [true, true]),
     ] {
-        harness.router.set_trust(TrustSettings {
+        harness.router.trust_policy().set_trust(TrustSettings {
             iq_recipients: vec![jid(open)],
             ..TrustSettings::default()
         });

@@ -134,7 +134,7 @@ impl ClusterHost {
             }
         }
         let ended = |entry: &SessionEntry| !current.contains(&(entry.node, entry.generation));
-        let lost = self.router.take_sessions(ended);
+        let lost = self.router.session_table().take_sessions(ended);
         let nodes = machine.members().keys().map(|node| node.0).collect();
         self.queue_loss(NodeLossEvent::Sessions(lost, nodes));
     }

@@ -69,7 +69,7 @@ pub(crate) fn services(
     caches.observe(SESSIONS, "sessions", host::SESSIONS_DESCRIPTION, move || {
         router_for_lookups
             .upgrade()
-            .map_or((0, 0), |router| router.remote_lookups())
+            .map_or((0, 0), |router| router.session_table().remote_lookups())
     });
     let tasks = Tasks::new();
     drain::register(&tasks);

@@ -60,7 +60,10 @@ impl Strangers {
         let mut domains: BTreeMap<&str, Vec<&Arc<Occupant>>> = BTreeMap::new();
         for occupant in room.occupants.iter() {
             if Standing::of(cx, room, &occupant.shown().jid) == Standing::Stranger {
-                domains.entry(cx.origin(&occupant.user)).or_default().push(occupant);
+                domains
+                    .entry(cx.trust_policy().origin(&occupant.user))
+                    .or_default()
+                    .push(occupant);
             }
         }
         let places = |occupants: &Vec<&Arc<Occupant>>| -> usize {
@@ -73,7 +76,7 @@ impl Strangers {
         let candidates = largest.filter(|occupants| occupants.len() > 1).into_iter().flatten();
         Self {
             places: domains.values().map(places).sum(),
-            places_of_domain: domains.get(cx.origin(sender)).map_or(0, places),
+            places_of_domain: domains.get(cx.trust_policy().origin(sender)).map_or(0, places),
             displaceable: candidates.max_by_key(|occupant| occupant.version).copied().cloned(),
         }
     }

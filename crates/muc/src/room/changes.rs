@@ -72,7 +72,7 @@ impl Room {
 
     /// Traces that a stanza is refused, and returns the error for its sender.
     pub(super) fn refusal(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
-        self.cx.trace_refusal(stanza, error);
+        self.cx.tracer().trace_refusal(stanza, error);
         let answer = stanza.bounce(error).zip(stanza.from.clone());
         let notifications = answer.map(|(answer, sender)| Notification::to_these(answer, vec![sender]));
         notifications.into_iter().collect()

@@ -201,6 +201,7 @@ impl Room {
             }
             (self.absent).send(&self.cx, &self.shared.absent, &self.state, &message.notifications);
             self.cx
+                .tracer()
                 .trace_distribution(&message.stanza, self.state.occupants.len(), message.stored.is_some());
             notifications.extend(message.notifications);
             works.push(message.work);

@@ -221,11 +221,12 @@ impl Room {
             self.flush_occupants().await;
             self.is_stopped = true;
         } else if is_public {
-            cx.trace_distribution(stanza, self.state.occupants.len(), is_stored);
+            cx.tracer()
+                .trace_distribution(stanza, self.state.occupants.len(), is_stored);
         } else if facts.is_blocked {
-            cx.trace(stanza, router::Step::BlockedByRecipient);
+            cx.tracer().trace(stanza, router::Step::BlockedByRecipient);
         } else if is_passed_on {
-            cx.trace(stanza, router::Step::PassedOnByRoom);
+            cx.tracer().trace(stanza, router::Step::PassedOnByRoom);
         }
         Ok(())
     }

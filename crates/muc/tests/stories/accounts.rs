@@ -25,7 +25,7 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
             .delete(account.id)
             .await
             .expect("the database answers");
-        router.forget_account(&account.jid);
+        router.accounts().forget_account(&account.jid);
     }
     for client in [crone, hag] {
         client.drop_connection().await;

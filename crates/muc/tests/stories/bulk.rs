@@ -66,7 +66,7 @@ async fn a_participant_asks_hundreds_at_once_but_writes_to_them_only_if_trusted(
     limit_rate(&server);
     assert_eq!(counts(&mut hag, &mut wicca, query).await, (0, COUNT));
     assert_ne!(counts(&mut hag, &mut wicca, private_message).await.0, 0);
-    server.harness.router.set_trust(TrustSettings {
+    server.harness.router.trust_policy().set_trust(TrustSettings {
         senders: vec![jid("hag66@localhost")],
         ..TrustSettings::default()
     });

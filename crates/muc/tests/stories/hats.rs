@@ -111,7 +111,7 @@ async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
     let router = &server.harness.router;
     let deleted = router.storage().accounts().delete(old.id).await;
     assert!(deleted.expect("the database answers"));
-    router.forget_account(&old.jid);
+    router.accounts().forget_account(&old.jid);
     for (user, occupant, has_hat) in [(HAG, THIRD, false), (WICCA, SECOND, true)] {
         let mut client = server.online(user).await;
         client.sends(&join(occupant)).await;

@@ -99,7 +99,7 @@ async fn the_sender_learns_that_a_policy_has_refused_a_private_message() {
         let (router, id) = (&server.harness.router, hag.session.account.id);
         let policies = router.storage().stranger_policies();
         policies.set_for_account(id, Some(policy)).await.unwrap();
-        router.reload_profile("hag66@localhost");
+        router.accounts().reload_profile("hag66@localhost");
         for client in [&mut crone, &mut wicca, &mut hag, &mut tablet] {
             client.skips();
         }

@@ -185,7 +185,7 @@ impl FoundAccount {
     fn has_unlisted_session(&self, services: &Services, devices: &[storage::Device]) -> bool {
         let Some(router) = &services.router else { return false };
         let local = router.directory().sessions(self.jid.as_str());
-        let remote = router.remote_sessions(&self.jid);
+        let remote = router.session_table().remote_sessions(&self.jid);
         let mut sessions = local.iter().map(|it| &it.jid).chain(remote.iter().map(|it| &it.jid));
         sessions.any(|jid| {
             devices

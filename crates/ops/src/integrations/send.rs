@@ -128,7 +128,7 @@ impl Operation for SendMessage {
             claimed_at: cx.now(),
             is_sent: false,
         };
-        let is_taken_here = router.hosts().contains(to.domain()) || router.is_relay(&to);
+        let is_taken_here = router.hosts().contains(to.domain()) || router.trust_policy().is_relay(&to);
         let row = if is_taken_here {
             LogDirection::Received
         } else {
@@ -203,7 +203,7 @@ impl SendMessage {
         let to = self.to.trim().parse::<Jid>().ok();
         let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
         let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room address.")))?;
-        let is_for_room = router.is_relay(&to);
+        let is_for_room = router.trust_policy().is_relay(&to);
         let unfit = [
             ("nickname", !is_for_room && self.nickname.is_some()),
             ("subject", is_for_room && self.subject.is_some()),
@@ -321,7 +321,7 @@ async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result
             Some(attempt) if attempt.is_sent || attempt.message_id == first.message_id => return Ok(attempt),
             Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_MAX) < now => {
                 // Its server may have died, before or after the commit.
-                router.complete_log().await?;
+                router.forwarder().complete_log().await?;
                 if keys.is_logged(&other, row).await? {
                     keys.mark_sent(&other).await?;
                     return Ok(SendAttempt { is_sent: true, ..other });

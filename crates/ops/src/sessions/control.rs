@@ -185,15 +185,18 @@ impl SessionControl for LocalSessions {
     }
 
     fn is_bound(&self, full: &Jid) -> bool {
-        self.0.is_bound(full)
+        self.0.session_table().is_bound(full)
     }
 
     fn is_online(&self, account: &Jid) -> bool {
-        self.0.directory().has(account.bare_str()) || !self.0.remote_sessions(account).is_empty()
+        self.0.directory().has(account.bare_str()) || !self.0.session_table().remote_sessions(account).is_empty()
     }
 
     fn online_at(&self, host: &str) -> Vec<String> {
-        let (here, remote) = (self.0.directory().all(), self.0.remote_sessions_at(host));
+        let (here, remote) = (
+            self.0.directory().all(),
+            self.0.session_table().remote_sessions_at(host),
+        );
         let jids = here
             .iter()
             .map(|session| &session.account.jid)
@@ -202,14 +205,15 @@ impl SessionControl for LocalSessions {
     }
 
     fn close(&self, jid: &Jid, reason: &str) -> usize {
-        let remote = self.0.remote_sessions(jid);
+        let remote = self.0.session_table().remote_sessions(jid);
         let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
         let error = StreamError::with_text(StreamCondition::PolicyViolation, reason.to_owned());
         self.0.close_sessions(jid, &error, None) + matching.count()
     }
 
     fn access_changed<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a, usize> {
-        let sessions = self.0.directory().sessions(account.as_str()).len() + self.0.remote_sessions(account).len();
+        let sessions =
+            self.0.directory().sessions(account.as_str()).len() + self.0.session_table().remote_sessions(account).len();
         Box::pin(async move {
             self.0.access_changed(account, id, None).await;
             sessions
@@ -230,7 +234,7 @@ impl SessionControl for LocalSessions {
     }
 
     fn forget(&self, account: &Jid) {
-        self.0.forget_account(account);
+        self.0.accounts().forget_account(account);
     }
 
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
@@ -279,11 +283,11 @@ impl SessionControl for LocalSessions {
     }
 
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)> {
-        self.0.sharing().view(account).contacts.into_iter().collect()
+        self.0.sharing().index().view(account).contacts.into_iter().collect()
     }
 
     fn profile_changed(&self, account: &Jid) {
-        self.0.reload_profile(account.bare_str());
+        self.0.accounts().reload_profile(account.bare_str());
     }
 
     fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
@@ -292,7 +296,7 @@ impl SessionControl for LocalSessions {
     }
 
     fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> Change<'a, FoundTraces> {
-        Box::pin(async { Ok(self.0.find_traces(query).await?) })
+        Box::pin(async { Ok(self.0.trace_search().find_traces(query).await?) })
     }
 
     fn senders(&self) -> Change<'_, SenderList> {

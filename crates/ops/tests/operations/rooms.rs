@@ -599,7 +599,7 @@ async fn a_room_without_an_owner_is_shown_and_taken_over() {
     let alice = fixture.server.harness.account(ALICE).await;
     router.prepare_account_deletion(&alice).await;
     fixture.storage().accounts().delete(alice.id).await.unwrap();
-    router.forget_account(&alice.jid);
+    router.accounts().forget_account(&alice.jid);
     assert_eq!(fixture.listed(&local(), without_owner.clone()).await.unwrap(), PARK);
     assert!(
         !fixture

@@ -94,7 +94,7 @@ impl Router {
         let (request, nodes) = (version.to_be_bytes(), self.context().nodes());
         let asked = nodes
             .into_iter()
-            .map(|node| self.ask_service(node, NAME, &request, NODE_TIMEOUT));
+            .map(|node| self.forwarder.ask_service(node, NAME, &request, NODE_TIMEOUT));
         let (here, answers) = tokio::join!(self.apply_here(version), join_all(asked));
         let (mut removed, mut have_all_answered) = (here?, true);
         for answer in answers {

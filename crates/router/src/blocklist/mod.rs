@@ -134,7 +134,7 @@ impl Blocklist<'_> {
         } else {
             return Ok(true);
         };
-        self.router.trace(stanza, crate::Step::BlockedByServer);
+        self.router.tracer.trace(stanza, crate::Step::BlockedByServer);
         let is_own_request = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
         match is_own_request || expects_answer(stanza) {
             true => Err(StanzaError::with_text(Condition::NotAllowed, text)),

@@ -10,7 +10,7 @@ use protocol::{Jid, PresenceType, Stanza};
 use storage::{LogId, Removal, Storage, StorageError};
 
 use super::{Rules, changes::NAME};
-use crate::{Account, Context, Router, Session, admission::removed_from_room, deliver, peers::frame::Frame};
+use crate::{Account, Context, Router, Session, admission::removed_from_room};
 
 /// Time after a block in which messages that were on their way are still stored, in microseconds.
 const LATE_MICROS: i64 = 5_000_000;
@@ -40,7 +40,7 @@ impl Router {
     /// If the database does not answer.
     pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocklist().blocks(&sender));
-        let roster_changed = |account: &str| self.reload_profile(account);
+        let roster_changed = |account: &str| self.accounts.reload_profile(account);
         removed
             .sweep(self.storage(), removal(&is_blocked, &roster_changed), limit)
             .await
@@ -111,21 +111,14 @@ impl Router {
         let is_new = |jid: &Jid| self.blocklist().blocks(jid) && !before.blocks(jid.bare_str());
         for session in self.directory().all() {
             for presence in unavailable_for(&session, is_new) {
-                deliver::send_to_session(self, &session, presence.to(session.jid.clone()));
+                self.forwarder
+                    .send_to_session(&session, presence.to(session.jid.clone()));
                 removed.presences += 1;
             }
             // There may be many sessions, each with a long roster.
             tokio::task::consume_budget().await;
         }
         removed
-    }
-
-    /// Makes all nodes read the [profile](crate::Profile) of an account again, because it has changed in the database.
-    pub fn reload_profile(&self, account: &str) {
-        if let Some(cached) = self.accounts().cached(account) {
-            cached.invalidate_profile();
-        }
-        self.cluster_state().send_all(&Frame::ProfileChanged { account });
     }
 }
 
@@ -141,7 +134,7 @@ impl Context {
         is_blocked: &(dyn Fn(&Jid) -> bool + Sync),
     ) -> Result<Removed, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
-        let roster_changed = |account: &str| self.router.reload_profile(account);
+        let roster_changed = |account: &str| self.router.accounts.reload_profile(account);
         let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
         self.announce_removal(self.router.cluster_state().nodes_of(&account.jid));
         self.storage().waiting().remove_for(account.id, &mut removal).await?;
@@ -178,7 +171,7 @@ impl Removed {
         limit: Duration,
     ) -> Result<bool, StorageError> {
         let is_sender = |peer: &str| peer.split('/').next() == Some(sender.as_str());
-        let roster_changed = |account: &str| router.iter().for_each(|router| router.reload_profile(account));
+        let roster_changed = |account: &str| router.iter().for_each(|router| router.accounts.reload_profile(account));
         self.sweep(storage, removal(&is_sender, &roster_changed), limit).await
     }
 

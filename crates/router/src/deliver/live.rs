@@ -6,7 +6,6 @@ use protocol::{Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::{LogDirection, LogId};
 
 use super::{
-    nodes::send_to_node,
     recipients::{Recipients, Route, find_route},
     repeats::is_of_room,
 };
@@ -85,7 +84,9 @@ pub(super) fn deliver_live(
         })?;
         message_store::add_stanza_id(account, &mut flow.stanza, row);
         router.repeats.add_first(flow, row, recipients.jids());
-        router.trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
+        router
+            .tracer
+            .trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
     } else {
         router.publish_for(flow, event)?;
     }
@@ -182,7 +183,7 @@ fn send_to_recipients(
         }
     };
     let push = |flow: &mut Flow<'_>, session: &Arc<Session>, stanza| {
-        let delivery = router.mark_stranger(session, router.with_trace(session, id.delivery(stanza), trace));
+        let delivery = router.mark_stranger(session, router.tracer.with_trace(session, id.delivery(stanza), trace));
         let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
         queued.inspect(|()| flow.note_reached(&session.jid))
     };
@@ -231,7 +232,7 @@ fn send_to_remote(
     for node in recipients.nodes() {
         let to = on_node(&recipients.remote, node);
         let carbons = on_node(&recipients.carbons.remote, node);
-        if send_to_node(router, flow, log_id, behind, node, to, carbons) {
+        if router.forwarder.send_to_node(flow, log_id, behind, node, to, carbons) {
             taken.by_recipient |= !to.is_empty();
             taken.by_copy |= !carbons.is_empty();
             to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));

@@ -218,7 +218,7 @@ impl Router {
 
     /// Replays the account's log if the other node has written this row. Returns false if it has not.
     async fn replay_if_written(self: &Arc<Self>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
-        let status = self.flush_status(vec![node]).await;
+        let status = self.forwarder.flush_status(vec![node]).await;
         session.note_flush_status(status);
         if status != FlushStatus::All {
             return false;

@@ -4,18 +4,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use protocol::{Jid, Stanza, StreamError};
 
-use super::{
-    SessionEntry,
-    frame::{self, ADDRESSES_MAX, Frame},
-};
-use crate::{Account, Flow, Router, presence};
+use super::frame::{self, ADDRESSES_MAX, Frame};
+use crate::{Account, Flow, Forwarder, Router, presence};
 
 impl Router {
     /// Sends presence to many addresses. Each node with sessions of theirs gets it once, with the list of addresses.
     /// Services and other servers get it from this node.
     pub async fn broadcast_presence(self: &Arc<Self>, presence: &Stanza, to: impl IntoIterator<Item = Jid> + Send) {
         let to: Vec<Jid> = to.into_iter().collect();
-        self.send_presence_to_nodes(presence, &to);
+        self.forwarder.send_presence_to_nodes(presence, &to);
         for address in to {
             let is_account = self.hosts().contains(address.domain());
             let presence = presence.clone().to(address);
@@ -26,94 +23,12 @@ impl Router {
         }
     }
 
-    /// Like [`Self::broadcast_presence`], for sessions on other nodes only.
-    pub fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
-        if self.cluster_state().remote_sessions.len() == 0 {
-            return;
-        }
-        let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
-        for address in to {
-            for node in self.cluster_state().nodes_of(address) {
-                by_node.entry(node).or_default().push(address.clone());
-            }
-        }
-        for (node, addresses) in by_node {
-            self.send_presence(node, &addresses, presence);
-        }
-    }
-
-    /// Sends presence to addresses with sessions on one node.
-    pub(crate) fn send_presence(&self, node: u64, to: &[Jid], presence: &Stanza) {
-        let stanza = frame::bytes(presence);
-        for addresses in to.chunks(ADDRESSES_MAX) {
-            let to = addresses.iter().map(Jid::as_str).collect();
-            let frame = Frame::Presence { to, stanza: &stanza };
-            self.throttle_author(presence, self.cluster_state().send(node, &frame));
-        }
-    }
-
-    /// Slows down the client that has sent a stanza, if it is at this node.
-    pub(crate) fn throttle_author(&self, stanza: &Stanza, pause: Duration) {
-        let from = stanza.from.as_ref().filter(|_| !pause.is_zero());
-        if let Some(session) = from.and_then(|from| self.directory().find(from)) {
-            session.throttle(pause);
-        }
-    }
-
-    /// Sends a message to the same feature on the nodes that have sessions of these accounts. Each node gets it once.
-    pub fn send_to_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
-        if self.cluster_state().remote_sessions.len() == 0 {
-            return;
-        }
-        let mut by_node: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
-        for account in accounts {
-            for node in self.cluster_state().nodes_of(account) {
-                by_node.entry(node).or_default().push(account.bare_str());
-            }
-        }
-        let stanza = frame::bytes(stanza);
-        for (node, accounts) in by_node {
-            for accounts in accounts.chunks(ADDRESSES_MAX) {
-                let frame = Frame::FeatureMessage {
-                    feature,
-                    accounts: accounts.to_vec(),
-                    stanza: &stanza,
-                };
-                self.cluster_state().send(node, &frame);
-            }
-        }
-    }
-
-    /// Sessions of the account on other nodes.
-    #[must_use]
-    pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
-        self.cluster_state().remote_sessions.of(account.bare_str()).into_vec()
-    }
-
-    /// Sessions of all accounts of a host on other nodes.
-    #[must_use]
-    pub fn remote_sessions_at(&self, host: &str) -> Vec<Arc<SessionEntry>> {
-        let accounts = self.cluster_state().remote_sessions.accounts_at(host);
-        accounts
-            .iter()
-            .flat_map(|account| self.remote_sessions(account))
-            .collect()
-    }
-
     /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. For a bare JID also the streams that
     /// have no resource yet. Keeps the local session whose generation is `spared`. Returns the number of sessions
     /// closed on this node.
     pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
         self.send_close(account, reason, false);
         self.close_here(account, reason, spared)
-    }
-
-    /// Drops cached data about an account on all nodes. To be called after the account was created or deleted, and the
-    /// change committed.
-    pub fn forget_account(&self, account: &Jid) {
-        self.accounts().forget(account);
-        let account = account.bare_str();
-        self.cluster_state().send_all(&Frame::ForgetAccount { account });
     }
 
     pub(crate) fn close_here(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
@@ -139,10 +54,83 @@ impl Router {
         });
     }
 
+    /// Sends presence to sessions on this node only.
+    pub(crate) async fn route_here(self: &Arc<Self>, stanza: Stanza) {
+        let mut flow = Flow::new(stanza, None);
+        flow.local_only = true;
+        let outcome = presence::received(self, &mut flow).await;
+        self.finish(flow, outcome).await;
+    }
+}
+
+impl Forwarder {
+    /// Like [`Router::broadcast_presence`], for sessions on other nodes only.
+    pub(crate) fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
+        if self.cluster_state.remote_sessions.len() == 0 {
+            return;
+        }
+        let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
+        for address in to {
+            for node in self.cluster_state.nodes_of(address) {
+                by_node.entry(node).or_default().push(address.clone());
+            }
+        }
+        for (node, addresses) in by_node {
+            self.send_presence(node, &addresses, presence);
+        }
+    }
+
+    /// Sends presence to addresses with sessions on one node.
+    pub(crate) fn send_presence(&self, node: u64, to: &[Jid], presence: &Stanza) {
+        let stanza = frame::bytes(presence);
+        for addresses in to.chunks(ADDRESSES_MAX) {
+            let to = addresses.iter().map(Jid::as_str).collect();
+            let frame = Frame::Presence { to, stanza: &stanza };
+            self.throttle_author(presence, self.cluster_state.send(node, &frame));
+        }
+    }
+
+    /// Slows down the client that has sent a stanza, if it is at this node.
+    pub(crate) fn throttle_author(&self, stanza: &Stanza, pause: Duration) {
+        let from = stanza.from.as_ref().filter(|_| !pause.is_zero());
+        if let Some(session) = from.and_then(|from| self.directory.find(from)) {
+            session.throttle(pause);
+        }
+    }
+
+    /// Sends a message to the same feature on the nodes that have sessions of these accounts. Each node gets it once.
+    pub(crate) fn send_to_nodes<'a>(
+        &self,
+        feature: &str,
+        accounts: impl IntoIterator<Item = &'a Jid>,
+        stanza: &Stanza,
+    ) {
+        if self.cluster_state.remote_sessions.len() == 0 {
+            return;
+        }
+        let mut by_node: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
+        for account in accounts {
+            for node in self.cluster_state.nodes_of(account) {
+                by_node.entry(node).or_default().push(account.bare_str());
+            }
+        }
+        let stanza = frame::bytes(stanza);
+        for (node, accounts) in by_node {
+            for accounts in accounts.chunks(ADDRESSES_MAX) {
+                let frame = Frame::FeatureMessage {
+                    feature,
+                    accounts: accounts.to_vec(),
+                    stanza: &stanza,
+                };
+                self.cluster_state.send(node, &frame);
+            }
+        }
+    }
+
     /// Tells all other nodes to replay the account's log, once the new rows are written. A node without known sessions
     /// of the account is included: a new session there may have read the log before the commit.
     pub fn notify_waiting(&self, account: &Account) {
-        let cluster_state = self.cluster_state();
+        let cluster_state = &self.cluster_state;
         if cluster_state.is_standalone() {
             return;
         }
@@ -150,13 +138,5 @@ impl Router {
             let account = account.jid.as_str();
             cluster_state.send_after_commit(node, &Frame::MessagesWaiting { account });
         }
-    }
-
-    /// Sends presence to sessions on this node only.
-    pub(crate) async fn route_here(self: &Arc<Self>, stanza: Stanza) {
-        let mut flow = Flow::new(stanza, None);
-        flow.local_only = true;
-        let outcome = presence::received(self, &mut flow).await;
-        self.finish(flow, outcome).await;
     }
 }

@@ -19,7 +19,6 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{
     Peers, RemoteSessions, Standalone, Streams,
-    complete_log::LogCompletion,
     frame::{self, Frame, MessageOutcome},
     late_acks::Acknowledged,
     transfer_in::IncomingTransfers,
@@ -36,7 +35,7 @@ const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CROWDED_PAUSE: Duration = Duration::from_millis(500);
 
 /// Peers, their sessions, and work in progress for them.
-pub(crate) struct ClusterState {
+pub struct ClusterState {
     peers: ArcSwap<Arc<dyn Peers>>,
     /// Number of times that `peers` was replaced.
     replaced: AtomicU64,
@@ -53,7 +52,6 @@ pub(crate) struct ClusterState {
     /// Streams of this node's clients.
     pub(super) streams: Mutex<Option<std::sync::Weak<dyn Streams>>>,
     pub(super) storage: Storage,
-    pub(super) log_completion: LogCompletion,
     /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
     after_commit: Mutex<Vec<DelayedFrame>>,
     /// [`Frame::MessagesWaiting`] frames, by node, that were sent while the log could not be written. At most one per
@@ -91,7 +89,6 @@ impl ClusterState {
             incoming_transfers: IncomingTransfers::default(),
             streams: Mutex::default(),
             storage,
-            log_completion: LogCompletion::default(),
             after_commit: Mutex::default(),
             premature: Mutex::default(),
             late_acks: Arc::default(),

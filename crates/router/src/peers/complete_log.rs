@@ -9,7 +9,7 @@ use std::{
 use storage::{LogId, StorageError};
 
 use super::FlushStatus;
-use crate::Router;
+use crate::Forwarder;
 
 /// Timeout for all nodes to write their messages.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,19 +25,19 @@ pub(crate) struct LogCompletion {
     complete_up_to: AtomicI64,
 }
 
-impl Router {
+impl Forwarder {
     /// Waits until all messages that anybody has received or sent so far are in the message log, on any node. Later
     /// messages get greater IDs.
     ///
     /// # Errors
     /// If the database does not answer, or a live node does not.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
-        let (cluster_state, log) = (self.cluster_state(), self.storage().log());
+        let (cluster_state, log) = (&self.cluster_state, self.storage.log());
         log.flush_messages().await?;
         if cluster_state.is_standalone() {
             return Ok(());
         }
-        let (wanted, completion) = (log.next_id(), &cluster_state.log_completion);
+        let (wanted, completion) = (log.next_id(), &self.log_completion);
         let complete = async {
             let _one_at_a_time = completion.asking.lock().await;
             while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < wanted {

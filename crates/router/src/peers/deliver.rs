@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
-use super::frame::{self, Frame, HOPS_MAX, MessageOutcome, Target};
+use super::frame::{self, HOPS_MAX, MessageOutcome, Target};
 use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
 
 /// Row of a stanza, and the row that must be delivered before it.
@@ -66,7 +66,7 @@ impl Router {
             } else {
                 stanza.clone()
             };
-            let trace = is_copy.then(|| self.trace_of(stanza));
+            let trace = is_copy.then(|| self.tracer.trace_of(stanza));
             if self.deliver_to(node, &session, position, own, trace) {
                 taken_by = Some(session);
             } else if position.row.is_some() {
@@ -76,9 +76,10 @@ impl Router {
         match (taken_by, position.row, account) {
             // Sessions without a connection have copies only.
             (Some(session), Some(row), _) if !session.account.in_flight().is_here(row) => {
-                self.notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
+                self.forwarder
+                    .notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
             }
-            (None, Some(row), Some(account)) => self.return_row(node, 0, &account, row),
+            (None, Some(row), Some(account)) => self.forwarder.return_row(node, 0, &account, row),
             (None, None, _) if !to.to.is_empty() => match refusal {
                 Some(FilterResult::Refuse(error)) => self.spawn_bounce(stanza, &error),
                 Some(_) => {}
@@ -102,7 +103,7 @@ impl Router {
             self.storage().log().observe(row);
             in_flight.arrive(row, session.generation, node);
         }
-        let delivery = self.with_trace(session, delivery(stanza, position.row), trace);
+        let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
         let delivery = self.mark_stranger(session, delivery);
         let put = |delivery| self.push_behind(node, session, position.behind, delivery);
         let is_taken = self.queue_watched(session, delivery, put).is_ok();
@@ -153,23 +154,12 @@ impl Router {
 
     /// Answers a stanza with an error. The next frame does not wait for that.
     fn spawn_bounce(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
-        self.trace_refusal(stanza, error);
+        self.tracer.trace_refusal(stanza, error);
         if let Some(answer) = stanza.bounce(error) {
             let router = self.clone();
             self.cluster_state()
                 .spawn(async move { router.route_bounce(answer).await });
         }
-    }
-
-    /// Reports to the sending node that the row's session has gone. That node then looks for another session.
-    pub(super) fn return_row(&self, node: u64, generation: u64, to: &Jid, row: LogId) {
-        let frame = Frame::RowsReleased {
-            account: to.bare_str(),
-            rows: vec![row.raw()],
-            generation,
-            outcome: MessageOutcome::GivenBack,
-        };
-        self.cluster_state().send_after_commit(node, &frame);
     }
 
     /// Session with this generation. Also finds one that has moved, while stanzas for it still arrive.

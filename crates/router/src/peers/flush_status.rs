@@ -9,7 +9,7 @@ use super::{
     AskError,
     frame::{self, Request},
 };
-use crate::Router;
+use crate::Forwarder;
 
 /// Timeout for the answer of a node.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,13 +31,13 @@ pub enum FlushStatus {
     Stuck,
 }
 
-impl Router {
+impl Forwarder {
     /// Asks these nodes whether they have written everything.
     pub(crate) async fn flush_status(&self, nodes: Vec<u64>) -> FlushStatus {
-        let id = self.storage().log().next_id().raw();
+        let id = self.storage.log().next_id().raw();
         let request = frame::encode(&Request::FlushStatus { id });
         let answers = self
-            .cluster_state()
+            .cluster_state
             .peers()
             .ask(nodes, request, REQUEST_TIMEOUT)
             .await
@@ -52,7 +52,7 @@ impl Router {
 
     /// Flushes this node's part of the log, within the time that another node waits for the answer.
     pub(super) async fn flush_with_deadline(&self) -> FlushStatus {
-        let log = self.storage().log();
+        let log = self.storage.log();
         match tokio::time::timeout(FLUSH_TIMEOUT, log.flush_messages()).await {
             Ok(Ok(())) => FlushStatus::All,
             _ if log.is_progressing() => FlushStatus::Soon,

@@ -3,10 +3,7 @@
 //! A node also names the rows that it has sent elsewhere. If the session there has ended, the row is about to be given
 //! back. Then the asking node waits, so that it sends the row before later ones.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use storage::LogId;
@@ -16,7 +13,7 @@ use super::{
     flush_status::REQUEST_TIMEOUT,
     frame::{self, Frame, MessageOutcome, Request},
 };
-use crate::{Account, Router};
+use crate::{Account, Forwarder};
 
 /// Maximum age of a row that is awaited, in microseconds.
 const AWAITED_MAX_AGE_MICROS: i64 = 60_000_000;
@@ -42,18 +39,18 @@ pub(super) enum Elsewhere {
     Returning,
 }
 
-impl Router {
+impl Forwarder {
     /// Asks all nodes which of these rows they have in flight. `sent` are those that this node has sent to others.
     ///
     /// # Errors
     /// The status of the slowest node, if not all have answered and written their acknowledgements.
     pub(super) async fn rows_elsewhere(
-        self: &Arc<Self>,
+        &self,
         account: &Account,
         rows: &HashSet<LogId>,
         sent: HashMap<LogId, Vec<u64>>,
     ) -> Result<HashMap<LogId, Elsewhere>, FlushStatus> {
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         let nodes = peers.nodes();
         if nodes.is_empty() {
             return Ok(HashMap::new());
@@ -79,8 +76,8 @@ impl Router {
         if flush_status != FlushStatus::All {
             return Err(flush_status);
         }
-        let oldest = self.storage().log().next_id().timestamp() - AWAITED_MAX_AGE_MICROS;
-        let (me, with_sessions) = (self.cluster_state().me(), self.cluster_state().nodes_of(&account.jid));
+        let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE_MICROS;
+        let (me, with_sessions) = (self.cluster_state.me(), self.cluster_state.nodes_of(&account.jid));
         let rows = reports
             .into_iter()
             .map(|(row, reports)| match row.timestamp() > oldest {
@@ -92,9 +89,9 @@ impl Router {
 
     /// Answers the query of another node.
     pub(super) async fn local_rows_in_flight(&self, node: u64, account: &str, rows: &[i64]) -> InFlightReply {
-        let may_yield = node < self.cluster_state().me();
+        let may_yield = node < self.cluster_state.me();
         let mut kept = Vec::new();
-        if let Some(account) = self.accounts().cached(account) {
+        if let Some(account) = self.accounts.cached(account) {
             for row in rows {
                 let sent_to = account.in_flight().hold_or_yield(LogId::from_raw(*row), may_yield);
                 kept.extend(sent_to.map(|sent_to| (*row, sent_to)));
@@ -121,7 +118,7 @@ impl Router {
                 generation: *generation,
                 outcome,
             };
-            self.cluster_state().send_after_commit(*origin, &frame);
+            self.cluster_state.send_after_commit(*origin, &frame);
         }
     }
 }

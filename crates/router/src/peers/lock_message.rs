@@ -126,8 +126,8 @@ impl Drop for Locks<'_> {
 
 impl Router {
     /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
-    /// caller must pass each locked row to the session, or release it with [`Router::unlock_messages`]. Other rows are
-    /// returned as `None`.
+    /// caller must pass each locked row to the session, or release it with
+    /// [`Forwarder::unlock_messages`](crate::Forwarder::unlock_messages). Other rows are returned as `None`.
     ///
     /// # Errors
     /// If the database does not answer, or if it is not known yet which rows are free. Then the replay is repeated later.
@@ -197,7 +197,7 @@ impl Router {
         let (Some(first), Some(last)) = (asked.iter().min().copied(), asked.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
-        let elsewhere = match self.rows_elsewhere(account, &asked, sent).await {
+        let elsewhere = match self.forwarder.rows_elsewhere(account, &asked, sent).await {
             Ok(elsewhere) => elsewhere,
             Err(flush_status) => {
                 self.schedule_replay(account, RETRY_DELAY);
@@ -247,6 +247,6 @@ impl Router {
             let _lock = account.delivery_lock().await;
             self.replay_to_any(account).await;
         }
-        self.notify_waiting(account);
+        self.forwarder.notify_waiting(account);
     }
 }

@@ -15,7 +15,7 @@ use storage::{LogId, StorageError};
 use super::{
     Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
 };
-use crate::{Account, ConflictPolicy, Router, Session, in_flight::Origins, resync::REVOKED};
+use crate::{Account, ConflictPolicy, Forwarder, Router, Session, in_flight::Origins, resync::REVOKED};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
 const PUBLISH_ATTEMPTS: usize = 8;
@@ -66,7 +66,7 @@ impl Router {
     pub fn send_clients_away(self: &Arc<Self>) {
         self.cluster_state().is_cut_off.store(true, Ordering::Release);
         if !self.is_active() {
-            self.close_all(&cut_off());
+            self.session_table.close_all(&cut_off());
         }
         let router = Arc::clone(self);
         tokio::spawn(async move {
@@ -92,20 +92,13 @@ impl Router {
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
         // The node may have changed a password without telling the others.
         self.storage().accounts().distrust_logins();
-        self.retry_undelivered_acks(node, &undelivered);
+        self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Services get their messages back before they learn of the loss, so that they can keep their order.
         let (of_services, undelivered) = undelivered.into_iter().partition(|frame| is_of_service(node, frame));
         self.reroute_undelivered(node, of_services).await;
         self.on_sessions_lost(lost, |other| other == node).await;
         self.reroute_undelivered(node, undelivered).await;
-    }
-
-    /// Removes and returns sessions of other nodes that ended without notice to this node. Used after this node has
-    /// joined another group of the cluster. Pass the result to [`Router::on_sessions_lost`].
-    #[must_use]
-    pub fn take_sessions(&self, has_ended: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
-        self.cluster_state().remote_sessions.take(has_ended)
     }
 
     /// Handles the loss of sessions on other nodes, and of the nodes for which `is_gone` is true. Informs the features
@@ -124,33 +117,13 @@ impl Router {
                 feature.sessions_lost(&cx, &lost).await;
             }
         }
-        let mut waiting = self.announce_released(self.release_rows_of_nodes(is_gone));
+        let mut waiting = self
+            .forwarder
+            .announce_released(self.forwarder.release_rows_of_nodes(is_gone));
         waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
         self.spawn_replays(waiting);
         self.notify_services().await;
         self.sleep.on_nodes_changed();
-    }
-
-    /// Releases the rows that were in flight only on nodes that are gone.
-    fn release_rows_of_nodes(&self, is_gone: impl Fn(u64) -> bool + Copy) -> Vec<ReleasedMessages> {
-        let accounts = self.accounts().all().into_iter();
-        let released = accounts.map(|account| {
-            let rows = account.in_flight().forget(is_gone);
-            rows.iter().for_each(|(row, _)| account.mark_waiting(*row));
-            ReleasedMessages { account, rows }
-        });
-        released.filter(|released| !released.rows.is_empty()).collect()
-    }
-
-    /// Notifies the nodes that wait for the release of these rows. Returns the accounts of the rows.
-    fn announce_released(&self, released: Vec<ReleasedMessages>) -> HashSet<Jid> {
-        let accounts = released.into_iter().map(|ReleasedMessages { account, rows }| {
-            for (row, origins) in &rows {
-                self.notify_released(&account, origins, *row, MessageOutcome::GivenBack);
-            }
-            account.jid.clone()
-        });
-        accounts.collect()
     }
 
     /// Replays the logs of these accounts, each in a task of its own.
@@ -167,17 +140,17 @@ impl Router {
     /// nodes did not get from this node under its former ID: see [`Router::on_undelivered`].
     pub async fn join(self: &Arc<Self>, peers: Arc<dyn Peers>, undelivered: Vec<(u64, Vec<Bytes>)>) {
         for (node, frames) in &undelivered {
-            self.retry_undelivered_acks(*node, frames);
+            self.forwarder.retry_undelivered_acks(*node, frames);
         }
         // Other nodes report the release of a row only to the ID that sent it. So all rows sent under the former ID are
         // released here, and other nodes say which they still have when this node locks them. All are released
         // together, and before new ones are sent: otherwise later rows could arrive before earlier ones, or twice.
-        let released = self.release_rows_of_nodes(|_| true);
+        let released = self.forwarder.release_rows_of_nodes(|_| true);
         // A running standalone server is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         let joined = self.cluster_state().replace(peers);
-        let waiting = self.announce_released(released);
+        let waiting = self.forwarder.announce_released(released);
         self.on_transfer_targets_gone(&[], |_| true);
         self.on_transfer_sources_gone(|_| true);
         if let Some(_fence) = fence {
@@ -263,7 +236,7 @@ impl Router {
             match self.cluster_state().peers().publish(entry.clone()).await {
                 _ if !self.cluster_state().is_current(joined) => return PublishResult::Superseded,
                 Ok(()) => {
-                    self.sync_published(session, &entry).await;
+                    self.session_table.sync_published(session, &entry).await;
                     return PublishResult::Published;
                 }
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return PublishResult::Published,
@@ -272,7 +245,12 @@ impl Router {
                 }
                 Err(PublishError::Taken(other)) if is_newer(&entry, &other) => {
                     attempts += 1;
-                    if self.displace_remote(&other, ConflictPolicy::Kick).await.is_err() {
+                    if self
+                        .session_table
+                        .displace_remote(&other, ConflictPolicy::Kick)
+                        .await
+                        .is_err()
+                    {
                         return PublishResult::TakenOver;
                     }
                 }
@@ -282,18 +260,6 @@ impl Router {
             }
         }
         PublishResult::TakenOver
-    }
-
-    /// Publishes changes that the session has had since `entry` was created, its end included.
-    async fn sync_published(&self, session: &Arc<Session>, entry: &SessionEntry) {
-        let there = self.directory().find(&session.jid);
-        if there.is_none_or(|found| found.generation != session.generation) {
-            // The session ended before it was published, so its entry was not withdrawn.
-            let peers = self.cluster_state().peers();
-            peers.withdraw(session.jid.clone(), session.generation).await;
-        } else if session.entry() != *entry {
-            self.cluster_state().peers().update(session.entry());
-        }
     }
 
     /// Leaves the cluster. `standalone` replaces the peers. Sessions of other nodes are handled as lost.
@@ -312,6 +278,30 @@ impl Router {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.cluster_state().is_busy()
+    }
+}
+
+impl Forwarder {
+    /// Releases the rows that were in flight only on nodes that are gone.
+    fn release_rows_of_nodes(&self, is_gone: impl Fn(u64) -> bool + Copy) -> Vec<ReleasedMessages> {
+        let accounts = self.accounts.all().into_iter();
+        let released = accounts.map(|account| {
+            let rows = account.in_flight().forget(is_gone);
+            rows.iter().for_each(|(row, _)| account.mark_waiting(*row));
+            ReleasedMessages { account, rows }
+        });
+        released.filter(|released| !released.rows.is_empty()).collect()
+    }
+
+    /// Notifies the nodes that wait for the release of these rows. Returns the accounts of the rows.
+    fn announce_released(&self, released: Vec<ReleasedMessages>) -> HashSet<Jid> {
+        let accounts = released.into_iter().map(|ReleasedMessages { account, rows }| {
+            for (row, origins) in &rows {
+                self.notify_released(&account, origins, *row, MessageOutcome::GivenBack);
+            }
+            account.jid.clone()
+        });
+        accounts.collect()
     }
 }
 

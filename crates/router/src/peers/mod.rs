@@ -23,6 +23,7 @@
 //! | shared state: peers, remote sessions, transfers | `cluster_state` |
 //! | sessions on other nodes | `entry`, `remote_sessions` |
 //! | frames and requests between nodes | `frame` |
+//! | stanzas for sessions on other nodes | `forwarder` |
 //! | frames and requests that arrive | `receive`, `requests`; stanzas for sessions: `deliver` |
 //! | presence and feature messages to many nodes | `broadcast` |
 //! | frames that did not arrive | `undelivered` |
@@ -42,6 +43,7 @@ mod complete_log;
 mod deliver;
 pub(crate) mod entry;
 mod flush_status;
+mod forwarder;
 pub(crate) mod frame;
 mod in_flight_query;
 mod late_acks;
@@ -67,10 +69,10 @@ use crate::BoxFuture;
 
 pub(crate) use backlog::Backlog;
 pub use backlog::Replay;
-pub(crate) use cluster_state::ClusterState;
-pub use cluster_state::WorkGuard;
+pub use cluster_state::{ClusterState, WorkGuard};
 pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
+pub use forwarder::Forwarder;
 pub use lock_message::{LockError, LogCursor};
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;

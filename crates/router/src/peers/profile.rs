@@ -13,7 +13,7 @@ use super::{
     ClusterState,
     frame::{self, Request},
 };
-use crate::{Account, Router, account::Profile};
+use crate::{Account, Forwarder, account::Profile};
 
 /// Time for the database to answer before other nodes are asked.
 const DATABASE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -92,10 +92,10 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
     })
 }
 
-impl Router {
+impl Forwarder {
     /// Encodes the profile of an account, or `None` if this node does not have it up to date.
     pub(super) fn local_profile(&self, account: &str, account_id: i64) -> Bytes {
-        let account = self.accounts().cached(account);
+        let account = self.accounts.cached(account);
         let account: Option<Arc<Account>> =
             account.filter(|account| account.id == AccountId::new(account_id) && account.is_fresh());
         let reply = account

@@ -28,7 +28,7 @@ impl Router {
         if let Some(before) = before
             && before.node != node
         {
-            self.send_flushed(&before);
+            self.forwarder.send_flushed(&before);
         }
     }
 
@@ -227,7 +227,7 @@ impl Router {
                 account.mark_waiting(row);
             }
             if let Some(origins) = origins {
-                self.notify_released(&account, &origins, row, outcome);
+                self.forwarder.notify_released(&account, &origins, row, outcome);
                 is_replay_due |= outcome == MessageOutcome::GivenBack;
                 // The session that brought the row back may have ended before this notice arrived.
                 if outcome == MessageOutcome::MovedBack && origins.is_empty() {

@@ -14,7 +14,7 @@ use super::{
     transfer::TransferReply,
 };
 use crate::{
-    ConflictPolicy, Router, Session,
+    ConflictPolicy, Router, Session, SessionTable,
     bind::{DISPLACE_TIMEOUT, cluster_unavailable, displace},
 };
 
@@ -37,30 +37,37 @@ impl Router {
                 jid,
                 generation,
                 policy,
-            } => frame::encode(&self.displace_local(&jid.parse().ok()?, generation, policy).await),
+            } => frame::encode(
+                &self
+                    .session_table
+                    .displace_local(&jid.parse().ok()?, generation, policy)
+                    .await,
+            ),
             Request::RowsInFlight { account, rows } => {
-                frame::encode(&self.local_rows_in_flight(node, account, &rows).await)
+                frame::encode(&self.forwarder.local_rows_in_flight(node, account, &rows).await)
             }
             Request::FlushStatus { id } => {
                 self.storage().log().observe(LogId::from_raw(id));
-                frame::encode(&self.flush_with_deadline().await)
+                frame::encode(&self.forwarder.flush_with_deadline().await)
             }
-            Request::Profile { account, account_id } => self.local_profile(account, account_id),
+            Request::Profile { account, account_id } => self.forwarder.local_profile(account, account_id),
             Request::TakeSession { request } => self.answer_take_session(node, Bytes::copy_from_slice(request)).await,
             Request::Service {
                 service,
                 request: asked,
             } => self.on_service_request(node, service, request.slice_ref(asked)).await?,
-            Request::LongestSuspended { account } => frame::encode(&self.name_suspended(account)),
+            Request::LongestSuspended { account } => frame::encode(&self.session_table.name_suspended(account)),
             Request::TakeSleeping { session } => frame::encode(&match frame::decode(node, session)? {
                 TransferReply::Session(transferred) => Box::pin(self.take_sleeping(*transferred)).await,
                 TransferReply::Unknown | TransferReply::Refused(_) => false,
             }),
         })
     }
+}
 
+impl SessionTable {
     async fn displace_local(&self, full: &Jid, generation: u64, policy: Policy) -> DisplaceReply {
-        let session = self.directory().find(full);
+        let session = self.directory.find(full);
         let Some(session) = session.filter(|session| session.generation == generation) else {
             return DisplaceReply::Ended;
         };
@@ -79,9 +86,9 @@ impl Router {
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
         let deadline = Instant::now() + REJOIN_TIME;
         // Other nodes have nothing for the session of the self-test, and must not count it.
-        while !self.cluster_state().is_standalone() && !session.account.is_self_test {
+        while !self.cluster_state.is_standalone() && !session.account.is_self_test {
             let entry = session.entry();
-            match self.cluster_state().peers().publish(entry.clone()).await {
+            match self.cluster_state.peers().publish(entry.clone()).await {
                 Ok(()) => return Ok(()),
                 // The node has just joined, which published this session already.
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return Ok(()),
@@ -106,7 +113,7 @@ impl Router {
             generation: other.generation,
             policy: policy.into(),
         });
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         let answers = peers.ask(vec![other.node], request, DISPLACE_DEADLINE).await;
         match answers
             .first()

@@ -8,38 +8,12 @@ use super::{
     AskError,
     frame::{self, Frame, Request},
 };
-use crate::{Router, Service};
+use crate::{Forwarder, Router, Service};
 
 /// Maximum size of a message, request or answer, in bytes. Every link accepts it.
 pub const SERVICE_MESSAGE_MAX: usize = 1000 * 1024;
 
 impl Router {
-    /// Sends a message to the same service on another node: [`Service::node_message`]. Returns false if the node is
-    /// dead or far behind, or if the message is too large. A message that cannot be delivered later comes back through
-    /// [`Service::messages_undelivered`].
-    #[must_use]
-    pub fn send_to_service(&self, node: u64, service: &str, message: &[u8]) -> bool {
-        let frame = frame::encode(&Frame::ServiceMessage { service, message });
-        message.len() <= SERVICE_MESSAGE_MAX && self.cluster_state().peers().send(node, frame).is_ok()
-    }
-
-    /// Asks the same service on another node: [`Service::node_request`].
-    ///
-    /// # Errors
-    /// If the node is gone, does not answer in time, or does not understand the request.
-    pub async fn ask_service(
-        &self,
-        node: u64,
-        service: &str,
-        request: &[u8],
-        limit: Duration,
-    ) -> Result<Bytes, AskError> {
-        let request = frame::encode(&Request::Service { service, request });
-        let answers = self.cluster_state().peers().ask(vec![node], request, limit).await;
-        let answer = answers.into_iter().next();
-        answer.map_or(Err(AskError::Gone), |(_, answer)| answer)
-    }
-
     pub(super) async fn on_service_message(self: &Arc<Self>, node: u64, service: &str, message: Bytes) {
         if let Some(service) = self.connected_service(service) {
             service.node_message(&self.context(), node, message).await;
@@ -76,5 +50,33 @@ impl Router {
     fn connected_service(&self, name: &str) -> Option<Arc<dyn Service>> {
         let connected = self.services().connected();
         connected.into_iter().find(|service| service.name() == name)
+    }
+}
+
+impl Forwarder {
+    /// Sends a message to the same service on another node: [`Service::node_message`]. Returns false if the node is
+    /// dead or far behind, or if the message is too large. A message that cannot be delivered later comes back through
+    /// [`Service::messages_undelivered`].
+    #[must_use]
+    pub fn send_to_service(&self, node: u64, service: &str, message: &[u8]) -> bool {
+        let frame = frame::encode(&Frame::ServiceMessage { service, message });
+        message.len() <= SERVICE_MESSAGE_MAX && self.cluster_state.peers().send(node, frame).is_ok()
+    }
+
+    /// Asks the same service on another node: [`Service::node_request`].
+    ///
+    /// # Errors
+    /// If the node is gone, does not answer in time, or does not understand the request.
+    pub async fn ask_service(
+        &self,
+        node: u64,
+        service: &str,
+        request: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, AskError> {
+        let request = frame::encode(&Request::Service { service, request });
+        let answers = self.cluster_state.peers().ask(vec![node], request, limit).await;
+        let answer = answers.into_iter().next();
+        answer.map_or(Err(AskError::Gone), |(_, answer)| answer)
     }
 }

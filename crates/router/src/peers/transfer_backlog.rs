@@ -5,25 +5,10 @@ use std::{collections::VecDeque, sync::Arc};
 use protocol::Jid;
 use storage::LogId;
 
-use super::{
-    SessionEntry,
-    frame::{self, Frame, MessageOutcome, Target},
-};
+use super::frame::{self, Frame, MessageOutcome, Target};
 use crate::{Account, Router, Session, Waiting, inbox};
 
 impl Router {
-    /// Tells the old node of a moved session that this node sends nothing more to it. `before` is the old entry.
-    pub(super) fn send_flushed(&self, before: &SessionEntry) {
-        self.cluster_state()
-            .remote_sessions
-            .wait_for_senders(before.jid.bare_str());
-        let frame = Frame::Flushed {
-            jid: before.jid.as_str(),
-            generation: before.generation,
-        };
-        self.cluster_state().send(before.node, &frame);
-    }
-
     /// Notes that a node sends nothing more to a session that moves or has moved.
     pub(super) fn on_flushed(self: &Arc<Self>, node: u64, full: &str, generation: u64) {
         let Ok(full) = full.parse::<Jid>() else { return };
@@ -120,7 +105,8 @@ impl Router {
         let (rows, others) = inbox::split_rows(waiting);
         for row in rows {
             let origins = account.in_flight().release_remote(row, there.0, there.1);
-            self.notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
+            self.forwarder
+                .notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }
         for stanza in others {
             self.reroute(stanza, 0).await;

@@ -116,7 +116,7 @@ impl Router {
             bound_at_micros: entry.bound_at_micros,
             ..client
         };
-        let generation = self.next_generation();
+        let generation = self.session_table.next_generation();
         let session = Session::new(
             generation,
             entry.jid.clone(),
@@ -219,7 +219,7 @@ impl Router {
             self.storage().log().observe(row);
             let in_flight = session.account.in_flight();
             if in_flight.arrive_transferred(row, &full, node, to.generation) {
-                self.notify_released(
+                self.forwarder.notify_released(
                     &session.account,
                     &[(node, to.generation)],
                     row,
@@ -253,7 +253,7 @@ impl Router {
     async fn return_transferred(self: &Arc<Self>, node: u64, to: &Target<'_>, full: &Jid, waiting: Waiting) {
         let (rows, others) = inbox::split_rows([waiting]);
         for row in rows {
-            self.return_row(node, to.generation, full, row);
+            self.forwarder.return_row(node, to.generation, full, row);
         }
         for stanza in others {
             self.reroute(stanza, 1).await;

@@ -10,7 +10,7 @@ use super::{
     frame::{self, Frame, MessageOutcome, Target},
     late_acks::Acknowledged,
 };
-use crate::{Account, Router};
+use crate::{Account, Forwarder, Router};
 
 /// Content of an undelivered frame.
 enum Undelivered<'a> {
@@ -31,7 +31,7 @@ enum Undelivered<'a> {
 impl Router {
     /// Handles frames that a node did not get, in their order.
     pub async fn on_undelivered(self: &Arc<Self>, node: u64, frames: Vec<Bytes>) {
-        self.retry_undelivered_acks(node, &frames);
+        self.forwarder.retry_undelivered_acks(node, &frames);
         self.reroute_undelivered(node, frames).await;
     }
 
@@ -43,7 +43,7 @@ impl Router {
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
             match undelivered {
                 Undelivered::Row { to, row, generation } => {
-                    if let Some(account) = self.release_undelivered(node, generation, &to, row) {
+                    if let Some(account) = self.forwarder.release_undelivered(node, generation, &to, row) {
                         freed.insert(account.jid.clone(), account);
                     }
                 }
@@ -60,24 +60,26 @@ impl Router {
             self.reroute(*stanza, hops).await;
         }
     }
+}
 
+impl Forwarder {
     /// Handles the acknowledgements in undelivered frames. Must be called before the log is replayed.
     pub(super) fn retry_undelivered_acks(&self, node: u64, frames: &[Bytes]) {
         let mut acknowledged = Vec::new();
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
             if let Undelivered::Acknowledged { account, rows } = undelivered
-                && let Some(account) = self.accounts().cached(account)
+                && let Some(account) = self.accounts.cached(account)
             {
                 let rows = rows.into_iter().map(LogId::from_raw);
                 acknowledged.extend(rows.map(|row| Acknowledged::of(&account, row)));
             }
         }
-        self.cluster_state().retry_acks(acknowledged);
+        self.cluster_state.retry_acks(acknowledged);
     }
 
     /// Releases a row that did not arrive at `node`. Returns the account if no session has the row now.
     fn release_undelivered(&self, node: u64, generation: u64, to: &Target<'_>, row: LogId) -> Option<Arc<Account>> {
-        let account = self.accounts().cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
+        let account = self.accounts.cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
         let origins = account.in_flight().release_remote(row, node, generation)?;
         account.mark_waiting(row);
         self.notify_released(&account, &origins, row, MessageOutcome::GivenBack);

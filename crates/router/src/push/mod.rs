@@ -42,7 +42,7 @@ pub struct Alert {
     pub count: u32,
     /// Address that the stanza has come from.
     pub from: Option<Jid>,
-    /// The party behind it: see [`Router::sender_of`].
+    /// The party behind it: see [`TrustPolicy::sender_of`](crate::TrustPolicy::sender_of).
     pub author: Jid,
     /// How the author stands to the account.
     pub trust: Trust,
@@ -77,14 +77,14 @@ impl Router {
         if is_of_room && session.is_some_and(|session| session.is_author_of(stanza)) {
             return None;
         }
-        let sender = self.sender_of(account, stanza);
+        let sender = self.trust_policy.sender_of(account, stanza);
         let body = stanza.find("body", ns::CLIENT).map(Child::text);
         Some(Alert {
             count: 1,
             from: stanza.from.clone(),
             author: sender.jid.into_owned(),
             trust: sender.trust,
-            trace: self.trace_of(stanza),
+            trace: self.tracer.trace_of(stanza),
             text: body.map(|text| text.chars().take(TEXT_MAX_CHARS).collect()),
         })
     }

@@ -63,7 +63,7 @@ impl Router {
                 } else {
                     Step::NoPushService
                 };
-                self.trace_delivery(session, &delivery, step);
+                self.tracer.trace_delivery(session, &delivery, step);
             }
             return put(delivery);
         };

@@ -40,11 +40,14 @@ impl Router {
         let Some(alert) = self.alert(account, None, &flow.stanza) else {
             return;
         };
-        if !should_copy(&flow.stanza, Carbon::Received) && self.is_bound(to) {
+        if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
             // It is for one client, as a private message in a room is. Other sessions get their own, or need none. A
             // device that logs in later finds it in the archive.
             let is_archived = self.is_archived(account, &flow.stanza, LogDirection::Received);
-            let has_session = |resource: &str| to.with_resource(resource).is_ok_and(|jid| self.is_bound(&jid));
+            let has_session = |resource: &str| {
+                to.with_resource(resource)
+                    .is_ok_and(|jid| self.session_table.is_bound(&jid))
+            };
             devices.retain(|device| is_archived && !has_session(&device.resource));
         }
         flow.unreached = Some(Box::new(Unreached { devices, alert }));

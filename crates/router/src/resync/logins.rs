@@ -69,7 +69,7 @@ impl Router {
     /// journal. The notification carries the account's state, for nodes that cannot reach the database. The local session
     /// whose generation is `spared` is left to the next poll, so that it can receive its answer.
     pub async fn access_changed(self: &Arc<Self>, account: &Jid, id: AccountId, spared: Option<u64>) {
-        self.reload_profile(account.as_str());
+        self.accounts.reload_profile(account.as_str());
         let access = match within_timeout(self.storage().accounts().access(&[id])).await {
             Ok(mut stored) => stored.remove(&id),
             Err(error) => {

@@ -44,7 +44,7 @@ pub enum Suspicion {
     Excesses,
 }
 
-/// Counts of one [origin](crate::Router::origin).
+/// Counts of one [origin](crate::TrustPolicy::origin).
 ///
 /// Sent between nodes: never change the fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

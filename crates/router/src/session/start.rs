@@ -92,16 +92,6 @@ impl Context {
     #[must_use]
     pub fn recent_archive_ends(&self, session: &Session) -> Option<Option<ArchiveEnds>> {
         let start = session.recent_start()?;
-        (start.has_read_archive && self.is_only_session(session)).then_some(start.archive)
-    }
-
-    /// Whether its account has no other session on any node.
-    pub(crate) fn is_only_session(&self, session: &Session) -> bool {
-        self.sessions(&session.account.jid).len() == 1
-            && session
-                .cluster_state
-                .remote_sessions
-                .of(session.jid.bare_str())
-                .is_empty()
+        (start.has_read_archive && self.router.session_table.is_only_session(session)).then_some(start.archive)
     }
 }

@@ -21,7 +21,7 @@ use storage::StorageError;
 pub use change::{Affected, SharingChange};
 pub use index::{Share, SharingIndex, View};
 
-use crate::{Directory, Router, peers::ClusterState};
+use crate::{Router, SessionTable};
 
 /// Maximum number of contacts that one account gets from groups, as many as one group has members. Further ones are
 /// left out of the roster.
@@ -30,21 +30,19 @@ pub const SHARED_CONTACTS_MAX: usize = 10_000;
 /// Delay before another attempt to read the groups.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The current index, and the session tables that tell guests from accounts.
+/// The shared groups of all hosts.
 #[derive(Debug)]
-pub(crate) struct Sharing {
-    directory: Arc<Directory>,
-    cluster_state: Arc<ClusterState>,
+pub struct Sharing {
+    session_table: Arc<SessionTable>,
     index: ArcSwap<SharingIndex>,
     /// Allows one refresh at a time, so that each change is announced once, in order.
     refreshing: tokio::sync::Mutex<()>,
 }
 
 impl Sharing {
-    pub(crate) fn new(directory: Arc<Directory>, cluster_state: Arc<ClusterState>) -> Self {
+    pub(crate) fn new(session_table: Arc<SessionTable>) -> Self {
         Self {
-            directory,
-            cluster_state,
+            session_table,
             index: ArcSwap::default(),
             refreshing: tokio::sync::Mutex::default(),
         }
@@ -52,36 +50,50 @@ impl Sharing {
 
     /// Whether `viewer` sees `other` by a shared group. Guests are not members of a host.
     pub(crate) fn sees(&self, viewer: &str, other: &str) -> bool {
-        self.current().sees(viewer, other) && !self.is_guest(viewer)
-    }
-
-    /// Whether a guest on any node has this bare JID.
-    pub(crate) fn is_guest(&self, bare: &str) -> bool {
-        let local = self.directory.sessions(bare);
-        let is_remote_guest = || {
-            self.cluster_state
-                .remote_sessions
-                .of(bare)
-                .first()
-                .is_some_and(|entry| entry.account == 0)
-        };
-        local
-            .first()
-            .map_or_else(is_remote_guest, |session| session.account.is_anonymous)
+        self.current().sees(viewer, other) && !self.session_table.is_guest(viewer)
     }
 
     pub(crate) fn current(&self) -> arc_swap::Guard<Arc<SharingIndex>> {
         self.index.load()
     }
+
+    /// The current index of shared groups.
+    #[must_use]
+    pub fn index(&self) -> Arc<SharingIndex> {
+        self.index.load_full()
+    }
+
+    /// Accounts with sessions, on any node, whose rosters show this account by a shared group.
+    #[must_use]
+    pub(crate) fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+        let mut watchers: Vec<Jid> = index
+            .group_watchers(account)
+            .into_iter()
+            .filter(|jid| self.session_table.has_sessions(jid))
+            .collect();
+        if index.is_shown_to_all(account) {
+            watchers.extend(self.session_table.accounts_at(account.domain()));
+            watchers.sort_unstable();
+            watchers.dedup();
+        }
+        watchers.retain(|jid| jid != account);
+        watchers
+    }
+
+    /// Accounts with sessions, on any node, that this account's roster shows by a shared group.
+    #[must_use]
+    pub(crate) fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+        let mut watched: Vec<Jid> = index
+            .visible_accounts(account)
+            .into_iter()
+            .filter(|jid| self.session_table.has_sessions(jid))
+            .collect();
+        watched.retain(|jid| jid != account);
+        watched
+    }
 }
 
 impl Router {
-    /// The current index of shared groups.
-    #[must_use]
-    pub fn sharing(&self) -> Arc<SharingIndex> {
-        self.sharing.index.load_full()
-    }
-
     /// Reads all groups if one has changed, and informs the features. They have handled the change when this returns.
     ///
     /// # Errors
@@ -125,54 +137,5 @@ impl Router {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
-    }
-
-    /// Accounts with sessions, on any node, whose rosters show this account by a shared group.
-    #[must_use]
-    pub fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        let mut watchers: Vec<Jid> = index
-            .group_watchers(account)
-            .into_iter()
-            .filter(|jid| self.has_sessions(jid))
-            .collect();
-        if index.is_shown_to_all(account) {
-            watchers.extend(self.accounts_at(account.domain()));
-            watchers.sort_unstable();
-            watchers.dedup();
-        }
-        watchers.retain(|jid| jid != account);
-        watchers
-    }
-
-    /// Accounts with sessions, on any node, that this account's roster shows by a shared group.
-    #[must_use]
-    pub fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        let mut watched: Vec<Jid> = index
-            .visible_accounts(account)
-            .into_iter()
-            .filter(|jid| self.has_sessions(jid))
-            .collect();
-        watched.retain(|jid| jid != account);
-        watched
-    }
-
-    /// Whether an account has a session, on any node.
-    #[must_use]
-    pub fn has_sessions(&self, account: &Jid) -> bool {
-        self.directory().has(account.bare_str())
-            || !self.cluster_state().remote_sessions.of(account.bare_str()).is_empty()
-    }
-
-    /// Accounts of a host that have sessions, without duplicates and guests.
-    fn accounts_at(&self, domain: &str) -> Vec<Jid> {
-        let local = self.directory().all().into_iter();
-        let mut accounts: Vec<Jid> = local
-            .filter(|session| session.account.jid.domain() == domain && !session.account.is_anonymous)
-            .map(|session| session.account.jid.clone())
-            .collect();
-        accounts.extend(self.cluster_state().remote_sessions.accounts_at(domain));
-        accounts.sort_unstable();
-        accounts.dedup();
-        accounts
     }
 }

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{Ending, Lost, Sleeper, Stream, record::Record};
-use crate::{Account, Inbox, Router, Session, SessionEntry, peers::TransferredSession};
+use crate::{Account, Router, Session, SessionEntry, peers::TransferredSession};
 
 /// Time between two searches for sessions without a node. A change of the cluster starts one at once.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
@@ -149,7 +149,7 @@ impl Router {
         if self.sleep.is_stopping() || self.has_recorded(stored) || elsewhere.as_deref().is_some_and(is_lost) {
             return Ok(());
         }
-        if self.is_bound(&jid) {
+        if self.session_table.is_bound(&jid) {
             return sleeping.delete(stored, former.key).await;
         }
         // A record that a later version has written is left to its nodes.
@@ -183,16 +183,9 @@ impl Router {
         let now = SystemClock.now_micros();
         let had_connection = record.stream.lost.is_none().then_some(now - CONNECTED_GAP_MICROS);
         let complete_until = had_connection.unwrap_or(0).max(progress.until).max(record.written_at);
-        let inbox = Inbox::new(self.settings().inbox_stanzas);
-        let (jid, state) = (record.entry.jid.clone(), self.cluster_state().clone());
-        let session = Session::new(
-            self.next_generation(),
-            jid,
-            account.clone(),
-            record.client(),
-            inbox,
-            state,
-        );
+        let session = self
+            .session_table
+            .new_session(record.entry.jid.clone(), account, record.client());
         session.restore(&record.entry, record.snapshot);
         session.restore_rooms(record.rooms);
         session.stats.set_connected(false);

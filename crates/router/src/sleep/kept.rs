@@ -142,7 +142,7 @@ impl Keeper {
     fn keep(&mut self, id: LogId, message: &Stanza) {
         let (router, session) = (&self.router, &self.session);
         let Some(from) = &message.from else { return };
-        let source = match router.is_relay(from) {
+        let source = match router.trust_policy.is_relay(from) {
             true => from.bare_str(),
             false => from.registrable_domain(),
         };
@@ -151,11 +151,11 @@ impl Keeper {
         let of_session = self.bytes.values().sum::<usize>() + size;
         let of_account = self.earlier_bytes.unwrap_or(0) + of_session;
         if of_source > SOURCE_BYTES_MAX || of_session > SESSION_BYTES_MAX || of_account > ACCOUNT_BYTES_MAX {
-            router.trace_session(session, message, crate::Step::QuotaFull);
+            router.tracer.trace_session(session, message, crate::Step::QuotaFull);
             return KEPT.count_refusal();
         }
         if let Ok(memory) = router.sleep.unwritten.try_take((), message.size()) {
-            router.trace_session(session, message, crate::Step::Stored);
+            router.tracer.trace_session(session, message, crate::Step::Stored);
             self.bytes.insert(source.to_owned(), of_source);
             self.ids.push(id);
             let resource = session.resource().to_owned();

@@ -47,7 +47,7 @@ impl Router {
     fn stranger_in(&self, x: &Element, session: &Session) -> Option<Jid> {
         let shown = x.find("item", ns::MUC_USER)?.get("jid");
         let user: Jid = shown.filter(|jid| jid.len() <= JID_BYTES_MAX)?.parse().ok()?;
-        is_unusual_sender(self.trust(&session.account, &user), &user, &session.jid).then(|| user.to_bare())
+        is_unusual_sender(self.trust_policy.trust(&session.account, &user), &user, &session.jid).then(|| user.to_bare())
     }
 }
 

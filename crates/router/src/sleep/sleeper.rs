@@ -12,7 +12,7 @@ use super::{
     kept::{DISCO_ID, Keeper, Shown, fingerprint},
     rooms::PING_ID,
 };
-use crate::{Delivery, InboxEvent, Router, Session, must_see, peers::frame::MessageOutcome};
+use crate::{Delivery, InboxEvent, Router, Session, Step, must_see, peers::frame::MessageOutcome};
 
 /// Time after an adoption at which contacts see the session again. By then all nodes have announced its loss.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
@@ -83,6 +83,18 @@ impl Router {
         }));
         sleeper
     }
+
+    /// Records that a sleeping session drops a stanza, because its client cannot resume the stream.
+    pub(crate) fn trace_let_go(&self, session: &Session, delivery: &Delivery) {
+        let stanza = &delivery.stanza;
+        let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat)
+            && stanza.from.as_ref().is_some_and(|from| session.is_in_room_of(from));
+        let step = match delivery.log_id.is_some() || is_of_room && must_see(stanza) {
+            true => Step::LeftForLogin,
+            false => Step::NotAcknowledged,
+        };
+        self.tracer.trace_delivery(session, delivery, step);
+    }
 }
 
 impl Sleeper {
@@ -123,7 +135,7 @@ impl Sleeper {
         let mut state = self.session.sleep.0.lock();
         state
             .rooms
-            .note_absence(was_orderly, |room| router.is_relay(room), local_since);
+            .note_absence(was_orderly, |room| router.trust_policy.is_relay(room), local_since);
         self.presence_due = Some(Instant::now() + PRESENCE_DELAY);
     }
 
@@ -320,7 +332,7 @@ impl Sleeper {
             self.router.wake_session(&self.session, message);
         }
         // The rooms of a single server fail with it, so the session cannot miss their messages.
-        if !self.router.cluster_state().is_standalone() || !self.router.is_relay(from) {
+        if !self.router.cluster_state().is_standalone() || !self.router.trust_policy.is_relay(from) {
             self.router.note_progress(fingerprint(message));
         }
     }
@@ -336,6 +348,7 @@ impl Sleeper {
             account.set_has_waiting(true);
             for (row, origins) in account.in_flight().drop_duplicates(self.session.generation) {
                 self.router
+                    .forwarder
                     .notify_released(account, &origins, row, MessageOutcome::GivenBack);
             }
         }
@@ -365,7 +378,7 @@ impl Sleeper {
             // The node is closed or joins again soon.
             return tokio::time::sleep(PRESENCE_DELAY).await;
         }
-        let is_local = |room: &Jid| router.is_relay(room);
+        let is_local = |room: &Jid| router.trust_policy.is_relay(room);
         let due = session.sleep.0.lock().rooms.take_due(is_local);
         for stanza in due {
             if let (Kind::Presence(_), Some(occupant)) = (stanza.kind, &stanza.to) {

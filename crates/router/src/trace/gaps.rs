@@ -8,7 +8,7 @@ use super::{
     step::conversation,
     writer::IDLE_MICROS,
 };
-use crate::Router;
+use crate::TraceSearch;
 
 /// Time after its last note by which a node that has failed has recorded its last step, in microseconds.
 const FAILED_WITHIN_MICROS: i64 = IDLE_MICROS + 10_000_000;
@@ -59,7 +59,7 @@ impl TraceGap {
     }
 }
 
-impl Router {
+impl TraceSearch {
     /// Finds the gaps within a period that may concern these addresses. `runs` has the present run of each node that
     /// has written its steps, and `None` for the others.
     pub(super) async fn find_gaps(
@@ -68,9 +68,9 @@ impl Router {
         (since, until): (i64, i64),
         runs: &[Option<i64>],
     ) -> Result<Vec<TraceGap>, StorageError> {
-        let notes = |kind| self.storage().traces().notes(kind, since - FAILED_WITHIN_MICROS);
+        let notes = |kind| self.storage.traces().notes(kind, since - FAILED_WITHIN_MICROS);
         let (all, ended) = (notes(TraceNoteKind::Run).await?, notes(TraceNoteKind::RunEnded).await?);
-        let mut gaps = gaps_of_runs(&all, &ended, runs, since, self.cluster_state().is_standalone());
+        let mut gaps = gaps_of_runs(&all, &ended, runs, since, self.cluster_state.is_standalone());
         if runs.contains(&None) {
             gaps.push(TraceGap::new(GapCause::SilentNode, since, until));
         }
@@ -112,7 +112,7 @@ impl Router {
         // The origin of a guest was its host.
         let origins = parties.iter().flat_map(|party| {
             let is_guest = party.local().is_some_and(protocol::sasl::anonymous::is_guest_name);
-            [Some(self.origin(party)), is_guest.then(|| party.domain())]
+            [Some(self.trust_policy.origin(party)), is_guest.then(|| party.domain())]
         });
         let of_origins = (origins.flatten().map(trace_hash)).flat_map(|it| [(Part::Strangers, it), (Part::Rooms, it)]);
         let of_room = (Part::Rooms, conversation(one, other));

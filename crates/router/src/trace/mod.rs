@@ -17,19 +17,23 @@ mod search;
 mod step;
 mod writer;
 
+use std::sync::Arc;
+
 use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carbons};
 use setting::Properties;
-use storage::{LogId, trace_hash};
+use storage::{LogId, Storage, trace_hash};
 
-use crate::{Account, Context, Delivery, Flow, Router, Session, message_rules::is_invitation};
-use buffers::Part;
-pub(crate) use buffers::{Buffers, SHARES, UNWRITTEN};
+use crate::{
+    Account, Accounts, Delivery, Directory, Flow, Hosts, Services, Session, TrustPolicy, message_rules::is_invitation,
+};
+use buffers::{Buffers, Part};
+pub(crate) use buffers::{SHARES, UNWRITTEN};
 pub use gaps::{GapCause, TraceGap};
 pub(crate) use search::NodeRequests;
-pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery};
+pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery, TraceSearch};
 pub use step::Step;
 use step::{MessageName, Texts};
-pub(crate) use writer::Writer;
+use writer::Writer;
 
 /// Settings of traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
@@ -68,7 +72,40 @@ impl Trace {
     }
 }
 
-impl Router {
+/// Records delivery traces and writes them to the database.
+pub struct Tracer {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    trust_policy: Arc<TrustPolicy>,
+    buffers: Buffers,
+    writer: tokio::sync::Mutex<Writer>,
+}
+
+impl Tracer {
+    pub(crate) fn new(
+        storage: &Storage,
+        hosts: &Arc<Hosts>,
+        services: &Arc<Services>,
+        accounts: &Arc<Accounts>,
+        directory: &Arc<Directory>,
+        trust_policy: &Arc<TrustPolicy>,
+        settings: TraceSettings,
+    ) -> Self {
+        Self {
+            storage: storage.clone(),
+            hosts: hosts.clone(),
+            services: services.clone(),
+            accounts: accounts.clone(),
+            directory: directory.clone(),
+            trust_policy: trust_policy.clone(),
+            buffers: Buffers::new(settings, storage.now_micros()),
+            writer: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// Records a step of a message. Does nothing for other stanzas, and for messages that no person reads.
     pub fn trace(&self, stanza: &Stanza, step: Step) {
         self.trace_step(self.trace_of(stanza), step, "");
@@ -148,20 +185,8 @@ impl Router {
         self.trace_device(self.trace_of_delivery(session, delivery), step, session.resource(), "");
     }
 
-    /// Records that a sleeping session drops a stanza, because its client cannot resume the stream.
-    pub(crate) fn trace_let_go(&self, session: &Session, delivery: &Delivery) {
-        let stanza = &delivery.stanza;
-        let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat)
-            && stanza.from.as_ref().is_some_and(|from| session.is_in_room_of(from));
-        let step = match delivery.log_id.is_some() || is_of_room && crate::must_see(stanza) {
-            true => Step::LeftForLogin,
-            false => Step::NotAcknowledged,
-        };
-        self.trace_delivery(session, delivery, step);
-    }
-
     /// Records that a room has sent a message to its occupants. `message` is the one that the room got.
-    fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
+    pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
         let Some(key) = self.trace_of(message).0 else { return };
         let mut of_room = key;
         of_room.name.from = key.name.to;
@@ -190,7 +215,7 @@ impl Router {
         };
         let step = match sender {
             Some(_) => Step::FromClient,
-            None if self.services().is_local(from.domain()) => Step::FromService,
+            None if self.services.is_local(from.domain()) => Step::FromService,
             None => Step::FromServer,
         };
         let mut texts = Texts::of(sender, stanza.id.as_deref().unwrap_or_default());
@@ -246,7 +271,7 @@ impl Router {
     fn trace_at(&self, session: &Session, stanza: &Stanza) -> Trace {
         let may_be_carbon = matches!(stanza.kind, Kind::Message(_))
             && stanza.from.as_ref() == Some(&session.account.jid)
-            && self.trace_buffers.is_on();
+            && self.buffers.is_on();
         match may_be_carbon.then(|| carbons::copied(stanza)).flatten() {
             Some((_, message)) => self.trace_for(&session.account, &message),
             None => self.trace_for(&session.account, stanza),
@@ -262,12 +287,15 @@ impl Router {
     /// Whether a local room sends this message to each occupant. A step for each of them would cost too much.
     fn is_for_all_occupants(&self, stanza: &Stanza) -> bool {
         stanza.kind == Kind::Message(MessageType::Groupchat)
-            && stanza.from.as_ref().is_some_and(|from| self.is_relay(from))
+            && stanza
+                .from
+                .as_ref()
+                .is_some_and(|from| self.trust_policy.is_relay(from))
     }
 
     /// The trace of any message. `sender` is its account, if that is at hand.
     fn name_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
-        let is_traced = self.trace_buffers.is_on() && sender.is_none_or(|sender| !sender.is_self_test);
+        let is_traced = self.buffers.is_on() && sender.is_none_or(|sender| !sender.is_self_test);
         let Some(from) = stanza.from.as_ref().filter(|_| is_traced) else {
             return Trace::default();
         };
@@ -277,18 +305,18 @@ impl Router {
         let (part, payer) = match is_known {
             true if sender.is_none() && self.is_from_room(stanza.kind, from, to) => {
                 // A remote domain can invent occupants.
-                let is_local = self.hosts().contains(to.domain());
+                let is_local = self.hosts.contains(to.domain());
                 let payer = if is_local {
                     name.conversation()
                 } else {
-                    trace_hash(self.origin(to))
+                    trace_hash(self.trust_policy.origin(to))
                 };
                 (Part::Rooms, payer)
             }
             true => (Part::Known, name.from),
-            false => (Part::Strangers, trace_hash(self.origin(from))),
+            false => (Part::Strangers, trace_hash(self.trust_policy.origin(from))),
         };
-        let share = self.trace_buffers.share_of(part, payer);
+        let share = self.buffers.share_of(part, payer);
         Trace(Some(Key {
             name,
             part,
@@ -299,28 +327,30 @@ impl Router {
 
     /// Whether a room, here or elsewhere, sends a message for all to one occupant.
     fn is_from_room(&self, kind: Kind, from: &Jid, to: &Jid) -> bool {
-        kind == Kind::Message(MessageType::Groupchat) && !self.hosts().contains(from.domain()) && !self.is_relay(to)
+        kind == Kind::Message(MessageType::Groupchat)
+            && !self.hosts.contains(from.domain())
+            && !self.trust_policy.is_relay(to)
     }
 
     /// Whether a sender is an established account, a service of this server, or a contact of an established recipient.
     fn is_known(&self, from: &Jid, to: &Jid) -> bool {
-        let online = |jid: &Jid| Some(self.directory().sessions(jid.bare_str()).first()?.account.clone());
-        if self.services().is_local(from.domain()) {
+        let online = |jid: &Jid| Some(self.directory.sessions(jid.bare_str()).first()?.account.clone());
+        if self.services.is_local(from.domain()) {
             return online(from).is_none_or(|sender| self.is_established(&sender));
         }
-        let recipient = online(to).or_else(|| self.accounts().cached(to.bare_str()));
+        let recipient = online(to).or_else(|| self.accounts.cached(to.bare_str()));
         recipient.is_some_and(|recipient| recipient.knows(from.bare_str()) && self.is_established(&recipient))
     }
 
     /// Whether an account is neither young nor a guest. Anybody can have many of those.
     fn is_established(&self, account: &Account) -> bool {
-        !account.is_anonymous && self.young_limits(account).is_none()
+        !account.is_anonymous && self.accounts.young_limits(account).is_none()
     }
 
     /// Records a step that the recipient can repeat at will. The conversation pays for it, so that nobody can use up the
     /// share of a contact.
     fn record_for_device(&self, trace: Trace, step: Step, texts: Texts<'_>) {
-        let buffers = &self.trace_buffers;
+        let buffers = &self.buffers;
         let Some(mut key) = trace.0.filter(|key| buffers.has_room(key.share)) else {
             return;
         };
@@ -332,7 +362,14 @@ impl Router {
     }
 
     fn record(&self, key: Key, step: Step, texts: Texts<'_>) {
-        self.trace_buffers.add(key, self.storage().now_micros(), step, texts);
+        self.buffers.add(key, self.storage.now_micros(), step, texts);
+    }
+
+    /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
+    pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
+        if self.storage.clock().micros_of(row) >= self.trace_horizon() {
+            self.trace_session(session, message, Step::Fetched);
+        }
     }
 }
 
@@ -347,34 +384,4 @@ fn is_for_users(stanza: &Stanza) -> bool {
             }
     };
     matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error) && stanza.children.iter().any(is_content)
-}
-
-/// Traces of messages.
-impl Context {
-    /// Records a step of a message: [`Router::trace`].
-    pub fn trace(&self, stanza: &Stanza, step: Step) {
-        self.router.trace(stanza, step);
-    }
-
-    /// Records that a message is refused: [`Router::trace_refusal`].
-    pub fn trace_refusal(&self, stanza: &Stanza, error: &StanzaError) {
-        self.router.trace_refusal(stanza, error);
-    }
-
-    /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
-    pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
-        if self.router.storage().clock().micros_of(row) >= self.router.trace_horizon() {
-            self.router.trace_session(session, message, Step::Fetched);
-        }
-    }
-
-    /// Records a step at one device: [`Router::trace_device`].
-    pub fn trace_device(&self, trace: Trace, step: Step, resource: &str, detail: &str) {
-        self.router.trace_device(trace, step, resource, detail);
-    }
-
-    /// Records that a room has sent a message to this many occupants. `message` is the one that the room got.
-    pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
-        self.router.trace_distribution(message, occupants, is_stored);
-    }
 }

@@ -10,14 +10,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use protocol::{Condition, Jid, StanzaError};
-use storage::{LogId, StorageError, trace_hash};
+use storage::{LogId, Storage, StorageError, trace_hash};
 
 use super::{
     GapCause, Step, TraceGap,
     buffers::{MIXED_BUCKET, bucket_of},
     step::{self, Encoded, MessageName, conversation},
 };
-use crate::{Context, Flow, Router, Service, peers::frame};
+use crate::{ClusterState, Context, Core, Flow, Forwarder, Service, Tracer, TrustPolicy, peers::frame};
 
 /// Name of the service that answers other nodes.
 const SERVICE: &str = "traces";
@@ -94,24 +94,47 @@ pub(crate) struct NodeRequests;
 /// Steps by the index of the sender and the hash of the `id`.
 type StepsByName = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
 
-impl Router {
+/// Searches the delivery traces of all nodes.
+pub struct TraceSearch {
+    pub(super) storage: Storage,
+    pub(super) cluster_state: Arc<ClusterState>,
+    pub(super) trust_policy: Arc<TrustPolicy>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
+}
+
+impl TraceSearch {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            cluster_state: core.cluster_state.clone(),
+            trust_policy: core.trust_policy.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+        }
+    }
+
     /// Finds the messages between two addresses, on all nodes.
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn find_traces(self: &Arc<Self>, query: &TraceQuery) -> Result<FoundTraces, StorageError> {
-        let keep_days = self.trace_buffers.settings().keep_days;
+    pub async fn find_traces(&self, query: &TraceQuery) -> Result<FoundTraces, StorageError> {
+        let keep_days = self.tracer.buffers.settings().keep_days;
         if keep_days == 0 {
             return Ok(FoundTraces::default());
         }
         let ask = |node: u64| async move {
-            let answer = self.ask_service(node, SERVICE, &[], REQUEST_TIMEOUT).await.ok()?;
+            let answer = self
+                .forwarder
+                .ask_service(node, SERVICE, &[], REQUEST_TIMEOUT)
+                .await
+                .ok()?;
             frame::decode::<Option<i64>>(node, &answer)?
         };
-        let mut runs = join_all(self.context().nodes().into_iter().map(ask)).await;
-        runs.push(self.write_steps(false).await?);
-        let now = self.storage().now_micros();
-        let since = query.since.max(self.trace_horizon().min(now));
+        let mut runs = join_all(self.cluster_state.peers().nodes().into_iter().map(ask)).await;
+        runs.push(self.tracer.write_steps(false).await?);
+        let now = self.storage.now_micros();
+        let since = query.since.max(self.tracer.trace_horizon().min(now));
         let (steps, is_cut) = self.read_steps(query, since).await?;
         let mut messages: Vec<_> = steps.into_iter().flat_map(|((by, _), it)| split(by, it)).collect();
         messages.retain(|message| message.steps[0].at <= query.until);
@@ -139,7 +162,11 @@ impl Router {
         let mut directions = vec![(one, other, 0), (other, one, 1)];
         // A room records a message for all occupants as one to itself.
         for (room, party) in [one, other].into_iter().enumerate() {
-            directions.extend(self.is_relay(&query.parties[room]).then_some((party, party, room)));
+            directions.extend(
+                self.trust_policy
+                    .is_relay(&query.parties[room])
+                    .then_some((party, party, room)),
+            );
         }
         let sender_of = |name: MessageName| {
             let found = directions
@@ -151,13 +178,13 @@ impl Router {
             .iter()
             .map(|(from, to, _)| bucket_of(conversation(*from, *to)));
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
-        let (erased, mut found, mut is_cut) = (self.erased().await?, StepsByName::new(), false);
+        let (erased, mut found, mut is_cut) = (self.tracer.erased().await?, StepsByName::new(), false);
         for bucket in buckets {
-            let first = self.storage().clock().first_id_at(storage::time(since));
+            let first = self.storage.clock().first_id_at(storage::time(since));
             let mut after = LogId::from_raw(first.raw() - 1);
             let mut count = 0;
             while count < READ_STEPS_MAX {
-                let blocks = self.storage().traces().blocks(bucket, after).await?;
+                let blocks = self.storage.traces().blocks(bucket, after).await?;
                 let Some(last) = blocks.last() else { break };
                 after = last.id;
                 let steps = blocks.iter().flat_map(|block| step::decode(&block.steps));
@@ -297,6 +324,6 @@ impl Service for NodeRequests {
 
     /// Answers with the number of this node's run, or with none if its steps are not in the database.
     async fn node_request(&self, cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
-        Some(frame::encode(&cx.router.write_steps(false).await.ok().flatten()))
+        Some(frame::encode(&cx.router.tracer.write_steps(false).await.ok().flatten()))
     }
 }

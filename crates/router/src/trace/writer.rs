@@ -10,7 +10,7 @@ use super::{
     buffers::{HOUR_MICROS, MINUTE_MICROS, MIXED_BUCKET, Part},
     step::{self, Encoded},
 };
-use crate::Router;
+use crate::Tracer;
 
 /// Maximum time between two writes. A crash loses the steps since the last one.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,10 +32,10 @@ pub(crate) struct Writer {
 /// Time of the deletion of accounts, by the hashes of their JIDs.
 pub(super) struct Erased(HashMap<i64, i64>);
 
-impl Router {
+impl Tracer {
     /// Replaces the settings of traces. They hold from the next stanza on.
     pub fn set_trace(&self, settings: TraceSettings) {
-        self.trace_buffers.set_settings(settings, self.storage().now_micros());
+        self.buffers.set_settings(settings, self.storage.now_micros());
     }
 
     /// Writes steps to the database at intervals. Never returns: call [`Self::end_traces`] after dropping it.
@@ -47,7 +47,7 @@ impl Router {
                 tracing::warn!(target: "router", %error, "could not write traces of messages; retrying every 5 s");
             }
             has_failed = written.is_err();
-            let _ = timeout(WRITE_INTERVAL, self.trace_buffers.half_full.notified()).await;
+            let _ = timeout(WRITE_INTERVAL, self.buffers.half_full.notified()).await;
         }
     }
 
@@ -66,11 +66,11 @@ impl Router {
     /// If the database does not answer.
     pub async fn trim_traces(&self) -> Result<(), StorageError> {
         use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
-        let (traces, settings) = (self.storage().traces(), self.trace_buffers.settings());
-        let now = self.storage().now_micros();
+        let (traces, settings) = (self.storage.traces(), self.buffers.settings());
+        let now = self.storage.now_micros();
         let before = match settings.keep_days {
             0 => Cutoff::EVERYTHING,
-            days => self.storage().cutoff_days(days),
+            days => self.storage.cutoff_days(days),
         };
         for part in Part::ALL {
             traces.trim(part as i64, before, part.bytes_max(settings)).await?;
@@ -82,7 +82,7 @@ impl Router {
         let erased = self.erased().await?;
         if erased.0.values().any(|at| *at < now - HOUR_MICROS) {
             let settled = self
-                .storage()
+                .storage
                 .clock()
                 .cutoff(Duration::from_micros(SETTLED_MICROS.unsigned_abs()));
             self.remove_steps(&erased).await?;
@@ -93,17 +93,17 @@ impl Router {
 
     /// Time of the oldest steps that are kept, in microseconds since 1970.
     pub(super) fn trace_horizon(&self) -> i64 {
-        match self.trace_buffers.settings().keep_days {
+        match self.buffers.settings().keep_days {
             0 => i64::MAX,
-            days => self.storage().now_micros() - i64::from(days) * 24 * HOUR_MICROS,
+            days => self.storage.now_micros() - i64::from(days) * 24 * HOUR_MICROS,
         }
     }
 
     /// Writes all steps so far. Returns the number of the present run, if steps are recorded.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
-        let (buffers, storage) = (&self.trace_buffers, self.storage());
+        let (buffers, storage) = (&self.buffers, &self.storage);
         buffers.note_time(storage.now_micros());
-        let mut writer = self.trace_writer.lock().await;
+        let mut writer = self.writer.lock().await;
         self.write_taken(&mut writer).await?;
         let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now_micros());
         if is_on {
@@ -132,7 +132,7 @@ impl Router {
 
     async fn write_taken(&self, writer: &mut Writer) -> Result<(), StorageError> {
         if !writer.blocks.is_empty() || !writer.notes.is_empty() {
-            self.storage().traces().add(&writer.blocks, &writer.notes).await?;
+            self.storage.traces().add(&writer.blocks, &writer.notes).await?;
             (writer.blocks, writer.notes) = Default::default();
         }
         Ok(())
@@ -140,12 +140,12 @@ impl Router {
 
     /// The deleted accounts whose steps are still in the database.
     pub(super) async fn erased(&self) -> Result<Erased, StorageError> {
-        let notes = self.storage().traces().notes(TraceNoteKind::Erased, 0).await?;
+        let notes = self.storage.traces().notes(TraceNoteKind::Erased, 0).await?;
         Ok(Erased(notes.iter().map(|note| (note.subject, note.last_at)).collect()))
     }
 
     async fn remove_steps(&self, erased: &Erased) -> Result<(), StorageError> {
-        let traces = self.storage().traces();
+        let traces = self.storage.traces();
         for bucket in 0..=MIXED_BUCKET {
             let mut after = LogId::from_raw(0);
             loop {

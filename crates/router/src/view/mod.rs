@@ -12,7 +12,7 @@ use std::{borrow::Cow, sync::OnceLock};
 
 use protocol::{Child, Jid, Kind, Stanza, ns};
 
-use crate::{Flow, Router};
+use crate::{Flow, TrustPolicy};
 pub(crate) use elements::is_key_or_avatar;
 pub use rewrite::{replace_body, rewrite_texts, without_error_content};
 
@@ -163,7 +163,7 @@ impl<'a> StanzaView<'a> {
     }
 }
 
-impl Router {
+impl TrustPolicy {
     /// Views a stanza on its way to an account, with the [author](Self::author) that the recipient can see. An occupant
     /// stays a nickname, because a recipient's own settings must not become a way to unmask them.
     pub(crate) fn view<'a>(&self, stanza: &'a Stanza) -> StanzaView<'a> {
@@ -175,7 +175,7 @@ impl Router {
 
     /// Whether this server composed the message, as opposed to passing on one from a user or another server.
     pub(crate) fn is_generated(&self, flow: &Flow<'_>) -> bool {
-        let is_ours = |from: &Jid| from.is_bare() && (self.hosts().contains(from.domain()) || self.is_relay(from));
+        let is_ours = |from: &Jid| from.is_bare() && (self.hosts.contains(from.domain()) || self.is_relay(from));
         // Subscription stanzas from local users also come from a bare JID, without a sending session.
         let is_message = matches!(flow.stanza.kind, Kind::Message(_));
         flow.is_bounce

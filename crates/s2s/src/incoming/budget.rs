@@ -151,5 +151,5 @@ impl StreamBudget {
 }
 
 fn is_trusted(server: &Server, domain: &Jid) -> bool {
-    server.router.trust_of_server(domain) == Trust::Trusted
+    server.router.trust_policy().trust_of_server(domain) == Trust::Trusted
 }

@@ -260,7 +260,7 @@ impl OutgoingStream {
                 Some(_) => Step::SentToServer,
                 None => Step::WrittenToServer,
             };
-            router.trace_outgoing(&waiting.stanza, step);
+            router.tracer().trace_outgoing(&waiting.stanza, step);
         }
         self.needs_ack |= waiting.can_repeat();
         self.used_at = Instant::now();
@@ -305,7 +305,9 @@ impl OutgoingStream {
         };
         for sent in acknowledged {
             if let Some(router) = &self.router {
-                router.trace_outgoing(&sent.waiting.stanza, Step::AcknowledgedByServer);
+                router
+                    .tracer()
+                    .trace_outgoing(&sent.waiting.stanza, Step::AcknowledgedByServer);
             }
             self.finished.push(sent);
             // An acknowledgement of nothing is no progress: the stanzas would stay in memory.

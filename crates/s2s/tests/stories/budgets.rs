@@ -172,7 +172,7 @@ async fn all_streams_of_a_domain_and_its_subdomains_are_slowed_down_together() {
 #[tokio::test]
 async fn a_trusted_domain_has_no_budget() {
     let (server, _silent) = server_with_silent("spam.example").await;
-    server.harness.router.set_trust(TrustSettings {
+    server.harness.router.trust_policy().set_trust(TrustSettings {
         senders: vec![jid(ROME)],
         domain_messages: 1,
         ..TrustSettings::default()

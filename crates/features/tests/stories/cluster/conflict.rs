@@ -98,7 +98,7 @@ async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
         let has_session = Arc::ptr_eq(harness, winner);
         assert_eq!(harness.directory().len(), usize::from(has_session));
         assert_eq!(
-            harness.remote_sessions(&jid("romeo@localhost")).len(),
+            harness.session_table().remote_sessions(&jid("romeo@localhost")).len(),
             usize::from(!has_session)
         );
     }
@@ -144,7 +144,10 @@ async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() 
         .expect("the policy displaces the other session");
     assert!(first.directory().is_empty());
     assert_eq!(task.await.expect("no session panics"), StreamCondition::Conflict);
-    assert_eq!(first.remote_sessions(&account.jid)[0].generation, session.generation);
+    assert_eq!(
+        first.session_table().remote_sessions(&account.jid)[0].generation,
+        session.generation
+    );
 }
 
 #[tokio::test]

@@ -33,6 +33,7 @@ async fn sessions_survive_when_their_nodes_join_and_leave_the_cluster() {
             cluster
                 .harness(1)
                 .router
+                .session_table()
                 .remote_sessions(&jid("juliet@localhost"))
                 .is_empty()
         );
@@ -58,7 +59,12 @@ async fn an_undecided_publication_does_not_close_a_session() {
     assert!(romeo.close_error().is_none());
     juliet.receives("<presence from='romeo@localhost/orchard' to='juliet@localhost'/>");
     assert_eq!(
-        cluster.harness(2).router.remote_sessions(&jid("romeo@localhost")).len(),
+        cluster
+            .harness(2)
+            .router
+            .session_table()
+            .remote_sessions(&jid("romeo@localhost"))
+            .len(),
         1
     );
 }
@@ -70,7 +76,12 @@ async fn a_login_waits_for_the_next_cluster() {
     cluster.leave_undecided(1, 2);
     let _romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     assert_eq!(
-        cluster.harness(2).router.remote_sessions(&jid("romeo@localhost")).len(),
+        cluster
+            .harness(2)
+            .router
+            .session_table()
+            .remote_sessions(&jid("romeo@localhost"))
+            .len(),
         1
     );
 }
@@ -90,7 +101,12 @@ async fn one_of_two_sessions_with_the_same_full_jid_stays_when_their_nodes_join(
     first.leaves().await;
     cluster.settle().await;
     assert_eq!(
-        cluster.harness(1).router.remote_sessions(&jid("romeo@localhost")).len(),
+        cluster
+            .harness(1)
+            .router
+            .session_table()
+            .remote_sessions(&jid("romeo@localhost"))
+            .len(),
         1
     );
 }

@@ -41,7 +41,11 @@ async fn messages_acknowledged_before_a_node_left_are_not_sent_again() {
     cluster.leave(2).await;
     cluster.heal(2, 1);
     cluster.join(2).await;
-    cluster.harness(1).router.notify_waiting(&juliet.session.account);
+    cluster
+        .harness(1)
+        .router
+        .forwarder()
+        .notify_waiting(&juliet.session.account);
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), [""; 0]);
     assert!(unacknowledged(&cluster).await.is_empty());
@@ -56,11 +60,19 @@ async fn acknowledged_messages_are_not_sent_again_however_late_they_are_written(
         cluster.heal(2, 1);
         write(&cluster, late.clone()).await;
         cluster.join(expelled).await;
-        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster
+            .harness(1)
+            .router
+            .forwarder()
+            .notify_waiting(&juliet.session.account);
         cluster.settle().await;
         // Written once more, later still.
         write(&cluster, late).await;
-        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster
+            .harness(1)
+            .router
+            .forwarder()
+            .notify_waiting(&juliet.session.account);
         cluster.settle().await;
         assert_eq!(ids(&mut juliet), [""; 0], "{expelled} was expelled");
         tokio::time::pause();
@@ -85,7 +97,11 @@ async fn messages_received_before_a_node_rejoined_are_not_sent_again() {
     cluster.heal(2, 1);
     cluster.join(2).await;
     write(&cluster, late).await;
-    cluster.harness(1).router.notify_waiting(&juliet.session.account);
+    cluster
+        .harness(1)
+        .router
+        .forwarder()
+        .notify_waiting(&juliet.session.account);
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), [""; 0]);
 }
@@ -125,7 +141,11 @@ async fn messages_acknowledged_after_a_move_and_a_lost_connection_are_not_sent_a
         cluster.settle().await;
 
         write(&cluster, late).await;
-        cluster.harness(1).router.notify_waiting(&juliet.session.account);
+        cluster
+            .harness(1)
+            .router
+            .forwarder()
+            .notify_waiting(&juliet.session.account);
         cluster.settle().await;
         assert_eq!(ids(&mut juliet), [""; 0], "moves again: {moves_again}");
     }

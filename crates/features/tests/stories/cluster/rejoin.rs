@@ -136,7 +136,7 @@ async fn messages_stored_while_a_node_rejoins_are_found_by_a_second_look() {
     cluster.join(2).await;
     cluster.settle().await;
     let harness = &cluster.harness(1).router;
-    let entry = harness.remote_sessions(&jid("juliet@localhost"))[0].clone();
+    let entry = harness.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
     harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
     cluster.cut(1, 2);
     romeo.sends(&numbered(1)).await;
@@ -155,7 +155,7 @@ async fn stored_messages_do_not_overtake_those_in_transit() {
     cluster.cut(1, 2);
     romeo.sends(&numbered(1)).await;
     let harness = &cluster.harness(1).router;
-    let entry = harness.remote_sessions(&jid("juliet@localhost"))[0].clone();
+    let entry = harness.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
     harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
     romeo.sends(&numbered(2)).await;
     harness.on_remote_session(SessionEntry::clone(&entry));

@@ -65,10 +65,13 @@ async fn a_service_gets_the_messages_of_another_node_in_order() {
     let notes = [1, 2].map(|node| Notes::connect(&cluster, node));
     let router = &cluster.harness(1).router;
     for message in ["one", "two", ""] {
-        assert!(router.send_to_service(2, "notes", message.as_bytes()));
+        assert!(router.forwarder().send_to_service(2, "notes", message.as_bytes()));
     }
-    assert!(router.send_to_service(2, "unknown", b"lost"));
-    assert!(!router.send_to_service(7, "notes", b"lost"), "there is no node 7");
+    assert!(router.forwarder().send_to_service(2, "unknown", b"lost"));
+    assert!(
+        !router.forwarder().send_to_service(7, "notes", b"lost"),
+        "there is no node 7"
+    );
     cluster.settle().await;
     assert_eq!(notes[1].take(), ["1: one", "1: two", "1: "]);
     assert!(notes[0].take().is_empty());
@@ -79,10 +82,13 @@ async fn a_service_answers_requests_of_another_node() {
     let cluster = ClusterHarness::open(2).await;
     let _notes = [1, 2].map(|node| Notes::connect(&cluster, node));
     let router = &cluster.harness(1).router;
-    let answer = router.ask_service(2, "notes", b"how?", MINUTE).await;
+    let answer = router.forwarder().ask_service(2, "notes", b"how?", MINUTE).await;
     assert_eq!(answer.as_deref(), Ok(&b"2 answers 1: how?"[..]));
     for (node, service, request) in [(7, "notes", "how?"), (2, "unknown", "how?"), (2, "notes", "")] {
-        let answer = router.ask_service(node, service, request.as_bytes(), MINUTE).await;
+        let answer = router
+            .forwarder()
+            .ask_service(node, service, request.as_bytes(), MINUTE)
+            .await;
         assert_eq!(answer, Err(AskError::Gone), "{node} {service} {request}");
     }
 }
@@ -96,6 +102,7 @@ async fn a_service_learns_that_a_node_has_died_and_what_it_has_missed() {
             cluster
                 .harness(1)
                 .router
+                .forwarder()
                 .send_to_service(2, "notes", message.as_bytes())
         );
     }

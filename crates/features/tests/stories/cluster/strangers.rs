@@ -51,7 +51,7 @@ async fn a_users_policy_holds_on_every_node_and_lets_answers_and_joined_rooms_th
     let policies = home.router.storage().stranger_policies();
     let set = policies.set_for_account(juliet.session.account.id, Some(StrangerPolicy::Hold));
     set.await.unwrap();
-    home.router.reload_profile(JULIET);
+    home.router.accounts().reload_profile(JULIET);
     cluster.settle().await;
     juliet.skips();
     for harness in cluster.harnesses() {

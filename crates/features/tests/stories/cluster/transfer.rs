@@ -48,7 +48,11 @@ async fn late_notice_of_a_move_does_not_replace_a_newer_location() {
     let juliet = cluster.resume_unsettled(&juliet, 2, 3).await;
     let juliet = cluster.resume(&juliet, 3, 1).await;
 
-    let entries = cluster.harness(2).router.remote_sessions(&juliet.session.account.jid);
+    let entries = cluster
+        .harness(2)
+        .router
+        .session_table()
+        .remote_sessions(&juliet.session.account.jid);
     let nodes: Vec<u64> = entries.iter().map(|entry| entry.node).collect();
     assert_eq!(nodes, [1]);
 }

@@ -22,7 +22,9 @@ async fn all_nodes_know_at_once_to_whom_a_user_has_written() {
         .await;
     cluster.settle().await;
     assert_eq!(
-        router.trust(&there, &jid("rosaline@elsewhere.example/x")),
+        router
+            .trust_policy()
+            .trust(&there, &jid("rosaline@elsewhere.example/x")),
         Trust::Contact
     );
 }
@@ -83,7 +85,11 @@ async fn a_room_that_was_entered_on_a_node_of_the_first_version_is_a_contact_aft
     cluster.settle().await;
     let moved = cluster.resume(&juliet, 1, 2).await;
     for (to, expected) in recipients {
-        let trust = cluster.harness(2).router.trust(&moved.session.account, &jid(to));
+        let trust = cluster
+            .harness(2)
+            .router
+            .trust_policy()
+            .trust(&moved.session.account, &jid(to));
         assert_eq!(trust, expected, "{to}");
     }
 }

@@ -1,0 +1,93 @@
+//! The components that exist before the router, because none of them routes a stanza.
+
+use std::sync::Arc;
+
+use storage::{Host, Storage};
+
+use crate::{
+    Accounts, ClusterState, Directory, Forwarder, Hosts, Resync, Services, SessionTable, Settings, Sharing, Tracer,
+    TrustPolicy,
+};
+
+/// The router's lowest components, for use during assembly. A constructor clones the ones that it depends on, and
+/// [`Router::new`](crate::Router::new) consumes the bundle.
+pub struct Core {
+    /// The database.
+    pub storage: Storage,
+    /// The domains whose accounts are on this server.
+    pub hosts: Arc<Hosts>,
+    /// Services by domain.
+    pub services: Arc<Services>,
+    /// Local accounts.
+    pub accounts: Arc<Accounts>,
+    /// The sessions of this node.
+    pub directory: Arc<Directory>,
+    /// Cluster membership and background work.
+    pub cluster_state: Arc<ClusterState>,
+    /// The sessions of all nodes.
+    pub session_table: Arc<SessionTable>,
+    /// Keeps in-memory copies in line with the database.
+    pub resync: Arc<Resync>,
+    /// Classifies senders.
+    pub trust_policy: Arc<TrustPolicy>,
+    /// Sends to other nodes.
+    pub forwarder: Arc<Forwarder>,
+    /// Records delivery traces.
+    pub tracer: Arc<Tracer>,
+    pub(crate) sharing: Arc<Sharing>,
+    pub(crate) settings: Settings,
+}
+
+impl Core {
+    /// Creates the components for these hosts, in dependency order.
+    #[must_use]
+    pub fn new(storage: Storage, hosts: Vec<Host>, settings: Settings) -> Self {
+        let hosts = Arc::new(Hosts::new(hosts));
+        let services = Arc::new(Services::new(hosts.clone()));
+        let cluster_state = ClusterState::new(storage.clone());
+        let directory = Arc::new(Directory::default());
+        let session_table = Arc::new(SessionTable::new(&directory, &cluster_state, settings.inbox_stanzas));
+        let sharing = Arc::new(Sharing::new(session_table.clone()));
+        let resync = Arc::new(Resync::new());
+        let accounts = Arc::new(Accounts::new(
+            storage.clone(),
+            hosts.clone(),
+            cluster_state.clone(),
+            sharing.clone(),
+            resync.clone(),
+            settings.cached_accounts,
+        ));
+        let trust_policy = Arc::new(TrustPolicy::new(
+            &hosts,
+            &services,
+            &session_table,
+            settings.trust.clone(),
+        ));
+        let forwarder = Arc::new(Forwarder::new(&storage, &accounts, &directory, &cluster_state));
+        let tracer = Arc::new(Tracer::new(
+            &storage,
+            &hosts,
+            &services,
+            &accounts,
+            &directory,
+            &trust_policy,
+            settings.trace,
+        ));
+
+        Self {
+            storage,
+            hosts,
+            services,
+            accounts,
+            directory,
+            cluster_state,
+            session_table,
+            resync,
+            trust_policy,
+            forwarder,
+            tracer,
+            sharing,
+            settings,
+        }
+    }
+}
