@@ -7,6 +7,7 @@
 //! | `contact` | subscription states and roster pushes, for rosters, subscriptions and blocking |
 //! | `errors` | errors that several features return |
 //! | `reports` | reports of spam (XEP-0377), for blocking |
+//! | `stages` | the ordered list of stages that a stanza passes through |
 //! | [`settings`] | settings of the features |
 
 mod archive;
@@ -41,6 +42,7 @@ mod search;
 pub mod settings;
 mod shared_blocklists;
 mod shared_rosters;
+mod stages;
 mod stanza_ids;
 mod subscription;
 mod time;
@@ -61,6 +63,7 @@ pub use settings::{
     VcardAudience, VcardSettings, VersionSettings,
 };
 pub use shared_blocklists::fetch_shared_blocklists;
+pub use stages::{build_router, extensions};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&limits::Limit] = &[

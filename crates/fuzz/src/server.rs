@@ -79,7 +79,7 @@ impl Server {
         features.push(commands.clone());
         features.push(Arc::new(RoomAccounts::new(&rooms)));
 
-        let router = Router::new(storage.clone(), hosts, features, router::Settings::default());
+        let router = features::build_router(storage.clone(), hosts, features, router::Settings::default());
         router.services().connect(Arc::new(rooms.clone()));
         rooms.serve(&router);
         let uploads = Uploads::new(&storage);

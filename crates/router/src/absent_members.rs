@@ -19,7 +19,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{
-    Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns,
+    Child, Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns,
     xep::{
         data_forms::Form,
         hints::Hint,
@@ -30,8 +30,8 @@ use protocol::{
 use storage::StorageError;
 
 use crate::{
-    Account, Context, Flow, Router, Session, Step, UndeliveredMessage, deliver::filter_received, must_see,
-    push::is_history, recent_recipients::RecentRecipients, unavailable,
+    Account, Context, Flow, Router, Session, Step, UndeliveredMessage, Verdict, must_see, push::is_history,
+    recent_recipients::RecentRecipients, unavailable,
 };
 
 /// Rooms of other servers and of components with which an account has registered.
@@ -88,8 +88,17 @@ impl Registration {
 
 /// Registrations.
 impl Router {
+    /// Stage: tracks a client's registration with a remote room.
+    pub fn track_registration<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let is_request = matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set));
+        if !is_request || !flow.stanza.has("query", ns::REGISTER) {
+            return Verdict::Continue;
+        }
+        Verdict::wait(async move { self.note_room_registration(flow).await.map(|()| true) })
+    }
+
     /// Notes that a client asks a room for its messages while absent, or takes that back, or asks for the form.
-    pub(crate) async fn note_room_registration(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    async fn note_room_registration(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Some(sender), Some(room)) = (flow.sender, &flow.stanza.to) else {
             return Ok(());
         };
@@ -109,6 +118,20 @@ impl Router {
         stored.map_err(|error| match error {
             StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
             error => unavailable("storing a registration with a room", &error),
+        })
+    }
+
+    /// Stage: reads a remote room's registration form on its way to a client on this node.
+    pub fn track_form<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        if !is_registration_form(&flow.stanza) {
+            return Verdict::Continue;
+        }
+        let Some(session) = flow.stanza.to.as_ref().and_then(|to| self.directory.find(to)) else {
+            return Verdict::Continue;
+        };
+        Verdict::wait(async move {
+            self.note_registration_form(&session, &flow.stanza).await;
+            Ok(true)
         })
     }
 
@@ -175,24 +198,24 @@ impl Router {
 
 /// Messages.
 impl Router {
-    /// Handles a groupchat message of a [registered](RegisteredRooms) room. Returns whether that is all.
-    pub(crate) async fn take_room_message(
-        self: &Arc<Self>,
-        message: &Stanza,
-        account: &Arc<Account>,
-    ) -> Result<bool, StanzaError> {
+    /// Stage: wakes absent devices for a groupchat message from a registered room. Consumes one for the bare JID.
+    pub fn take_room_message<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let message = &flow.stanza;
+        let (Kind::Message(MessageType::Groupchat), 0, Some(account)) = (message.kind, flow.hops, &flow.recipient)
+        else {
+            return Verdict::Continue;
+        };
         let (Some(from), Some(to)) = (&message.from, &message.to) else {
-            return Ok(false);
+            return Verdict::Continue;
         };
         let Some(nick) = account.registered_rooms.nicks.load().get(from.bare_str()).cloned() else {
-            return Ok(false);
+            return Verdict::Continue;
         };
         if to.is_bare() {
             if is_archived(message) {
                 self.tracer.trace(message, Step::StoredInRoom);
             }
-            Box::pin(self.deliver_to_absent(account, message, &[])).await?;
-            return Ok(true);
+            return Verdict::wait(async move { self.deliver_to_absent(account, message, &[]).await.map(|()| false) });
         }
         // While one device is in the room, the room sends nothing to the bare JID. The others need the message anyway.
         let sessions = self.directory().sessions(to.bare_str());
@@ -208,7 +231,7 @@ impl Router {
             let present: Vec<&str> = present.filter_map(Jid::resource).collect();
             self.wake_devices(account, message, |resource| present.contains(&resource));
         }
-        Ok(false)
+        Verdict::Continue
     }
 
     /// `present` has the full JIDs of the account that are in the room.
@@ -259,7 +282,7 @@ impl Context {
             return;
         };
         let mut flow = Flow::new(message, None);
-        if filter_received(router, &mut flow, &account).await == Ok(true) {
+        if router.filter_received(&mut flow, &account).await == Ok(true) {
             // A full quota has its own metric.
             let _ = router.deliver_to_absent(&account, &flow.stanza, present).await;
         }

@@ -12,7 +12,8 @@ use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError,
 use storage::{HostId, LogOwner, StoredMessage};
 
 use crate::{
-    Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, message_rules::is_archive_result, message_store,
+    Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, Verdict, message_rules::is_archive_result,
+    message_store,
 };
 
 /// Capacity of [`Recent`] and of [`Replays`].
@@ -27,19 +28,32 @@ pub(crate) struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
 pub(crate) struct Replays(Mutex<HashSet<u64>>);
 
 impl Router {
+    /// Stage: records a local client's message.
+    pub fn archive_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.record_sent(flow).into()
+    }
+
     /// Records a message of a local client.
     ///
     /// # Errors
     /// If too many messages wait for the database. A message that cannot be recorded is not sent.
-    pub(crate) fn record_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    fn record_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         match flow.sender.and_then(|it| self.hosts().recording(it.jid.domain())) {
             Some(host) if is_recorded(&flow.stanza) => self.add_record(host, flow, Trust::Trusted),
             _ => Ok(()),
         }
     }
 
+    /// Stage: records a message from outside the host for one of its accounts.
+    pub fn archive_received<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        match &flow.recipient {
+            Some(account) => self.record_received(flow, account).into(),
+            None => Verdict::Continue,
+        }
+    }
+
     /// Records a message from outside for a local account. Errors: as [`Self::record_sent`].
-    pub(crate) fn record_received(self: &Arc<Self>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
+    fn record_received(self: &Arc<Self>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
         let (domain, message) = (account.jid.domain(), &flow.stanza);
         let Some((host, from)) = self.hosts().recording(domain).zip(message.from.as_ref()) else {
             return Ok(());
@@ -75,8 +89,13 @@ impl Router {
         Ok(())
     }
 
+    /// Stage: records a message from outside the host for one of its rooms.
+    pub fn archive_for_room<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.record_for_room(flow).into()
+    }
+
     /// Records a message from outside for a local room. Errors: as [`Self::record_sent`].
-    pub(crate) fn record_for_room(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    fn record_for_room(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Kind::Message(_), Some(from), Some(to)) = (flow.stanza.kind, &flow.stanza.from, &flow.stanza.to) else {
             return Ok(());
         };

@@ -12,11 +12,11 @@ mod repeats;
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Kind, MessageType, StanzaError};
+use protocol::{Condition, Jid, StanzaError};
 
 use crate::{
-    Account, FilterResult, Flow, Router, Side, Step, UndeliveredMessage, expects_answer, message_rules::should_store,
-    message_store, unavailable,
+    Account, FilterResult, Flow, Point, Router, Step, UndeliveredMessage, expects_answer, message_rules::should_store,
+    message_store,
 };
 use live::{DeliveryOutcome, deliver_live};
 pub(crate) use recipients::remote_sessions;
@@ -57,23 +57,13 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
         None => router.accounts.find_recipient(flow, to).await?,
     };
     let is_admitted = match &account {
-        Some(account) => filter_received(router, flow, account).await?,
+        Some(account) => router.filter_received(flow, account).await?,
         None => {
             router.tracer.trace_flow(flow, Step::UnknownAccount);
-            filter_for_unknown(router, flow)?
+            router.run_stages(Point::ToAccount, flow).await?
         }
     };
-    if !is_admitted || !router.screen_message(flow, account.as_ref(), to).await? {
-        return Ok(());
-    }
-    if let Some(account) = &account {
-        router.record_received(flow, account)?;
-    }
-    if let Some(account) = &account
-        && flow.stanza.kind == Kind::Message(MessageType::Groupchat)
-        && flow.hops == 0
-        && router.take_room_message(&flow.stanza, account).await?
-    {
+    if !is_admitted || !router.run_stages(Point::Message, flow).await? {
         return Ok(());
     }
     flow.fingerprint = router.repeats.fingerprint(flow, to);
@@ -87,8 +77,8 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     {
         return Ok(());
     }
-    if let Some(account) = &account {
-        router.note_devices(flow, account, to);
+    if !router.run_stages(Point::Deliver, flow).await? {
+        return Ok(());
     }
     flow.is_new = router.is_new_message(flow);
     let outcome = deliver_to_sessions(router, flow, account.as_ref(), to)?;
@@ -162,39 +152,6 @@ fn deliver_to_sessions(
             Ok(DeliveryOutcome::Done)
         }
     }
-}
-
-/// Runs the filters of the receiving side. Returns false if one of them dropped the stanza.
-pub(crate) async fn filter_received<'a>(
-    router: &Arc<Router>,
-    flow: &mut Flow<'a>,
-    account: &Arc<Account>,
-) -> Result<bool, StanzaError> {
-    if let Err(error) = account.profile(router.storage()).await {
-        return Err(unavailable("loading an account", &error));
-    }
-    router.count_received(flow, Some(account));
-    if !router.admit_remote_stranger(flow, Some(account))? {
-        return Ok(false);
-    }
-    router.tracer.review_trace(flow);
-    flow.recipient = Some(account.clone());
-    let result = router.features().filter(Side::Receiving, flow);
-    let is_blocked = |from: &Jid| account.loaded().is_some_and(|profile| profile.blocked().matches(from));
-    if !result.is_continue() && flow.stanza.from.as_ref().is_some_and(is_blocked) {
-        router.tracer.trace_flow(flow, Step::BlockedByRecipient);
-    }
-    match result {
-        FilterResult::Continue => Ok(true),
-        FilterResult::Drop => Ok(false),
-        FilterResult::Refuse(error) => Err(error),
-    }
-}
-
-/// Like [`filter_received`], for an account that does not exist.
-pub(crate) fn filter_for_unknown(router: &Router, flow: &Flow<'_>) -> Result<bool, StanzaError> {
-    router.count_received(flow, None);
-    router.admit_remote_stranger(flow, None)
 }
 
 /// Passes a message to the feature that stores messages. Without such a feature it is bounced. Clients that take no

@@ -42,6 +42,8 @@ pub struct Flow<'a> {
     pub(crate) is_rerouted: bool,
     /// Whether the message still needs its event `message.sent`.
     pub(crate) is_new: bool,
+    /// Whether the stanza may turn a stranger into a contact. Stages set it for those that run after routing.
+    pub may_add_contact: bool,
     /// ID under which the message was held, if it is being released.
     pub(crate) held_id: Option<storage::LogId>,
     /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
@@ -79,6 +81,7 @@ impl<'a> Flow<'a> {
             is_counted: false,
             is_rerouted: false,
             is_new: false,
+            may_add_contact: false,
             held_id: None,
             trace: None,
             fingerprint: None,
@@ -96,6 +99,12 @@ impl<'a> Flow<'a> {
         self.sender
             .map(|sender| &sender.account.jid)
             .or(self.initiator.as_ref())
+    }
+
+    /// The stanza's `to`, or else the sender's own account (RFC 6120 §10.3).
+    #[must_use]
+    pub fn addressee(&self) -> Option<&Jid> {
+        self.stanza.to.as_ref().or_else(|| Some(&self.sender?.account.jid))
     }
 
     /// The [final recipients](crate::Service::final_recipients) for whom hooks approved the stanza. Empty if no hook

@@ -8,7 +8,7 @@ use limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, StorageError};
 
-use crate::{Account, Flow, Router, database_timeout::within_timeout, panics::catch_panic, unavailable};
+use crate::{Account, Flow, Router, Verdict, database_timeout::within_timeout, panics::catch_panic, unavailable};
 
 /// A message counts as this many bytes at least. That limits their number, too.
 const COST_MIN: usize = 8 * 1024;
@@ -186,6 +186,17 @@ impl Router {
         // The recipient wants it, so the share of strangers does not apply.
         flow.is_counted = true;
         catch_panic(self.dispatch(&mut flow)).await.is_ok()
+    }
+
+    /// Stage: releases the held messages of a sender whom the stanza has made a contact.
+    pub fn release_for_contacts<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let (Some(sender), true) = (flow.sender, flow.may_add_contact) else {
+            return Verdict::Continue;
+        };
+        Verdict::wait(async move {
+            self.review_held(&sender.account).await;
+            Ok(true)
+        })
     }
 
     /// Releases the messages of senders that have become contacts, and tells the user of the others if that is due.

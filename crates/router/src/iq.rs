@@ -6,8 +6,7 @@ use std::sync::{Arc, atomic::Ordering};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
 
 use crate::{
-    Account, Answer, Delivery, FilterResult, Flow, IqSenders, Request, Router, Session, SessionEntry, To, Trust,
-    absent_members::is_registration_form,
+    Account, Answer, Delivery, FilterResult, Flow, IqSenders, Point, Request, Router, Session, SessionEntry, To, Trust,
     deliver,
     peers::frame::{self, Frame, Target},
     unavailable,
@@ -26,11 +25,11 @@ pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(
         None => answer(router, flow, &Addressee::Host).await,
         Some(_) if to.is_bare() => {
             let account = account(router, flow, &to).await?;
-            if account.is_none() {
-                router.admit_remote_stranger(flow, None)?;
+            if account.is_none() && !router.run_stages(Point::ToAccount, flow).await? {
+                return Ok(());
             }
             if let Some(account) = &account
-                && !deliver::filter_received(router, flow, account).await?
+                && !router.filter_received(flow, account).await?
             {
                 return Ok(());
             }
@@ -60,17 +59,18 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
         Some(session) => Some(session.account.clone()),
         // A guest on another node has no account here, so there are no receiving filters to run.
         None if is_on_other_node(router, flow, to) => account(router, flow, &to.to_bare()).await?,
-        None => return router.admit_remote_stranger(flow, None).and(no_recipient(flow)),
+        None => {
+            let proceeds = router.run_stages(Point::ToAccount, flow).await?;
+            return if proceeds { no_recipient(flow) } else { Ok(()) };
+        }
     };
     if let Some(account) = &account
-        && !deliver::filter_received(router, flow, account).await?
+        && !router.filter_received(flow, account).await?
     {
         return Ok(());
     }
-    if is_registration_form(&flow.stanza)
-        && let Some(session) = router.directory().find(to)
-    {
-        Box::pin(router.note_registration_form(&session, &flow.stanza)).await;
+    if !router.run_stages(Point::ClientIq, flow).await? {
+        return Ok(());
     }
     let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
     if is_stranger && router.trust_policy.settings().iq_senders == IqSenders::Contacts {

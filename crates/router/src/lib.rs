@@ -56,6 +56,7 @@ mod audience;
 mod available;
 mod bind;
 mod blocklist;
+pub mod builtin;
 mod carbons;
 mod compliance;
 mod context;
@@ -65,6 +66,7 @@ mod database_timeout;
 mod delay;
 mod deliver;
 mod directory;
+mod extensions;
 mod feature;
 mod features;
 mod filter;
@@ -109,6 +111,7 @@ mod sharing;
 mod sleep;
 mod slow_stanzas;
 mod solicited;
+mod stage;
 mod stanza_capture;
 mod strangers;
 mod suspended;
@@ -122,7 +125,8 @@ use std::sync::{Arc, atomic::AtomicBool};
 
 use pending_requests::PendingRequests;
 use protocol::Jid;
-use storage::{Host, Storage};
+use stage::Pipeline;
+use storage::Storage;
 
 pub use account::{Account, Blocked, Contacts, Profile, PushLock};
 pub use accounts::Accounts;
@@ -134,6 +138,7 @@ pub use context::Context;
 pub use core_components::Core;
 pub use database_timeout::unavailable;
 pub use directory::{Directory, Sessions};
+pub use extensions::Extensions;
 pub use feature::{Answer, Disco, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
@@ -172,6 +177,7 @@ pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, Sharing, SharingChange, SharingIndex, View};
 pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
+pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
@@ -233,6 +239,7 @@ pub struct Router {
     tracer: Arc<Tracer>,
     trace_search: Arc<TraceSearch>,
     features: Features,
+    pipeline: Pipeline,
     pending_requests: PendingRequests,
     repeats: deliver::Repeats,
     recently_recorded: compliance::Recent,
@@ -254,10 +261,9 @@ pub struct Router {
 }
 
 impl Router {
-    /// Creates a router for these hosts. Features are called in the given order.
+    /// Creates a router from its core components and the extensions that were built on them.
     #[must_use]
-    pub fn new(storage: Storage, hosts: Vec<Host>, features: Vec<Arc<dyn Feature>>, settings: Settings) -> Arc<Self> {
-        let core = Core::new(storage, hosts, settings);
+    pub fn new(core: Core, extensions: Extensions) -> Arc<Self> {
         let trace_search = Arc::new(TraceSearch::new(&core));
 
         core.services.connect(Arc::new(senders::NodeRequests));
@@ -279,7 +285,8 @@ impl Router {
             settings: core.settings,
             trace_search,
             blocklist: blocklist::BlocklistState::default(),
-            features: Features::new(features),
+            features: Features::new(extensions.features),
+            pipeline: Pipeline::new(extensions.stages),
             pending_requests: PendingRequests::default(),
             repeats: deliver::Repeats::default(),
             recently_recorded: compliance::Recent::default(),

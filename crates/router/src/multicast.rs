@@ -2,49 +2,49 @@
 
 use std::sync::Arc;
 
-use protocol::{Kind, Stanza, StanzaError};
+use protocol::{Kind, Stanza};
 
-use crate::{Flow, Router};
+use crate::{Flow, Router, Verdict};
 
-impl Router {
-    /// Sends a message or presence to the server to all recipients that it names. Returns false if it names none.
-    ///
-    /// # Errors
-    /// If the recipients are not allowed. Then nobody gets a copy.
-    pub(crate) async fn multicast(self: &Arc<Self>, flow: &Flow<'_>) -> Result<bool, StanzaError> {
-        if !self.is_for_server(&flow.stanza) {
-            return Ok(false);
-        }
-        let cx = self.context();
-        let multicast = self.features().ports().multicast.as_deref();
-        let Some(stanzas) = multicast.and_then(|multicast| multicast.expand(&cx, flow)) else {
-            return Ok(false);
-        };
+/// Replaces a stanza that names several recipients with one copy for each. If they are not allowed, none is sent.
+pub fn expand_multicast<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    if !is_for_server(router, &flow.stanza) {
+        return Verdict::Continue;
+    }
+    let cx = router.context();
+    let multicast = router.features().ports().multicast.as_deref();
+    let Some(stanzas) = multicast.and_then(|multicast| multicast.expand(&cx, flow)) else {
+        return Verdict::Continue;
+    };
+    Verdict::wait(async move {
         for copy in stanzas? {
-            Box::pin(self.send_one(copy, flow)).await;
+            send_one(router, copy, flow).await;
         }
-        Ok(true)
-    }
+        Ok(false)
+    })
+}
 
-    fn is_for_server(&self, stanza: &Stanza) -> bool {
-        let is_host = stanza.to.as_ref().is_some_and(|to| self.hosts().contains(to.as_str()));
-        is_host && !matches!(stanza.kind, Kind::Iq(_))
-    }
+fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
+    let is_host = stanza
+        .to
+        .as_ref()
+        .is_some_and(|to| router.hosts().contains(to.as_str()));
+    is_host && !matches!(stanza.kind, Kind::Iq(_))
+}
 
-    /// Sends one copy with the same filters, costs and errors as a stanza that a client has sent itself.
-    async fn send_one(self: &Arc<Self>, copy: Stanza, original: &Flow<'_>) {
-        let mut flow = Flow::new(copy, original.sender);
-        flow.number = original.number;
-        flow.initiator.clone_from(&original.initiator);
-        flow.is_copy = true;
-        self.tracer.begin_trace(&mut flow);
-        let outcome = match original.sender {
-            Some(sender) => {
-                sender.add_cost(flow.stanza.size());
-                self.send_for_client(&mut flow).await
-            }
-            None => self.screen_and_dispatch(&mut flow).await,
-        };
-        self.finish(flow, outcome).await;
-    }
+/// Sends one copy with the same filters, costs and errors as a stanza that a client has sent itself.
+async fn send_one(router: &Arc<Router>, copy: Stanza, original: &Flow<'_>) {
+    let mut flow = Flow::new(copy, original.sender);
+    flow.number = original.number;
+    flow.initiator.clone_from(&original.initiator);
+    flow.is_copy = true;
+    router.tracer.begin_trace(&mut flow);
+    let outcome = match original.sender {
+        Some(sender) => {
+            sender.add_cost(flow.stanza.size());
+            router.send_for_client(&mut flow).await
+        }
+        None => router.send_for_server(&mut flow).await,
+    };
+    router.finish(flow, outcome).await;
 }

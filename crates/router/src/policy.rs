@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-use crate::{Content, Context, Flow, Router, Session, StanzaView, without_error_content};
+use crate::{Content, Context, Flow, Router, Session, StanzaView, Verdict, without_error_content};
 
 /// Rules and hooks. An error is a refusal, for the sender.
 #[async_trait]
@@ -56,72 +56,92 @@ impl Router {
         self.policy()
             .is_some_and(|policy| policy.has_hooks(self, &StanzaView::new(stanza)))
     }
+}
 
-    /// Lets rules and hooks decide about a stanza. Returns false if it is dropped.
-    pub(crate) async fn screen(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
-        let Some(policy) = self.policy() else { return Ok(true) };
-        let verdict = policy.apply_rules(self, &StanzaView::new(&flow.stanza));
-        let mut outcome = enforce(verdict, &mut flow.stanza);
-        if outcome.is_ok() && self.may_wait_for_hooks(&flow.stanza) {
-            let client = flow.sender;
-            client.inspect(|client| client.continue_in_background());
-            let verdict = Box::pin(self.consult_hooks(policy, flow)).await;
-            outcome = enforce(verdict, &mut flow.stanza);
-            // A client that has resumed its stream meanwhile sends the stanza again.
-            if let (Some(client), Some(number)) = (client, flow.number)
-                && !client.pending_acks.is_current(number)
-            {
-                return Ok(false);
-            }
-        }
-        match outcome {
-            Err(error) if self.is_refused_silently(flow) => {
-                self.tracer.trace_refusal(&flow.stanza, &error);
-                Ok(false)
-            }
-            outcome => outcome.map(|()| true),
-        }
+/// Applies the administrators' rules and hooks.
+pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    let Some(policy) = router.policy() else {
+        return Verdict::Continue;
+    };
+    let verdict = policy.apply_rules(router, &StanzaView::new(&flow.stanza));
+    let outcome = enforce(verdict, &mut flow.stanza);
+    if outcome.is_err() || !router.may_wait_for_hooks(&flow.stanza) {
+        return conclude(router, flow, outcome).into();
     }
 
-    async fn consult_hooks(
-        self: &Arc<Self>,
-        policy: &dyn Policy,
-        flow: &mut Flow<'_>,
-    ) -> Result<Option<Stanza>, StanzaError> {
-        let service = flow.stanza.to.as_ref().and_then(|to| self.services().find(to.domain()));
-        if let Some(service) = service {
-            flow.screened_recipients = service.final_recipients(&self.context(), &flow.stanza).await?;
-        }
-        let view = StanzaView::new(&flow.stanza);
-        let client: Option<&Session> = flow.sender.map(AsRef::as_ref);
-        policy.ask_hooks(self, &view, &flow.screened_recipients, client).await
+    if let Some(client) = flow.sender {
+        client.continue_in_background();
     }
-
-    /// Routes a stanza of another server or of a component, if rules and hooks allow it. They are not asked about what
-    /// the block list refuses.
-    pub(crate) async fn screen_and_dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        match self.blocklist().refuses(&flow.stanza) || self.screen(flow).await? {
-            true => self.dispatch(flow).await,
-            false => Ok(()),
+    Verdict::wait(async move {
+        let verdict = consult_hooks(router, policy, flow).await;
+        let outcome = enforce(verdict, &mut flow.stanza);
+        // A client that has resumed its stream meanwhile sends the stanza again.
+        if let (Some(client), Some(number)) = (flow.sender, flow.number)
+            && !client.pending_acks.is_current(number)
+        {
+            return Ok(false);
         }
-    }
+        conclude(router, flow, outcome)
+    })
+}
 
-    /// A client would show an error for each typing notification. A room elsewhere would remove its occupant, and a
-    /// PubSub service its subscriber.
-    fn is_refused_silently(&self, flow: &Flow<'_>) -> bool {
-        let is_for_room = || flow.stanza.to.as_ref().is_some_and(|to| self.trust_policy.is_relay(to));
-        match flow.stanza.kind {
-            Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
-            Kind::Message(_) => {
-                let view = StanzaView::new(&flow.stanza);
-                match view.content() {
-                    Content::Empty | Content::Receipt => true,
-                    Content::Metadata | Content::Data => !is_for_room(),
-                    Content::Visible => flow.sender.is_none() && view.is_notification(),
-                }
+/// Like [`apply_policy`], but skips stanzas that the block list is going to reject.
+pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    if router.blocklist().refuses(&flow.stanza) {
+        return Verdict::Continue;
+    }
+    apply_policy(router, flow)
+}
+
+async fn consult_hooks(
+    router: &Arc<Router>,
+    policy: &dyn Policy,
+    flow: &mut Flow<'_>,
+) -> Result<Option<Stanza>, StanzaError> {
+    let service = flow
+        .stanza
+        .to
+        .as_ref()
+        .and_then(|to| router.services().find(to.domain()));
+    if let Some(service) = service {
+        flow.screened_recipients = service.final_recipients(&router.context(), &flow.stanza).await?;
+    }
+    let view = StanzaView::new(&flow.stanza);
+    let client: Option<&Session> = flow.sender.map(AsRef::as_ref);
+    policy.ask_hooks(router, &view, &flow.screened_recipients, client).await
+}
+
+/// Returns whether the stanza proceeds.
+fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
+    match outcome {
+        Err(error) if is_refused_silently(router, flow) => {
+            router.tracer.trace_refusal(&flow.stanza, &error);
+            Ok(false)
+        }
+        outcome => outcome.map(|()| true),
+    }
+}
+
+/// A client would show an error for each typing notification. A room elsewhere would remove its occupant, and a
+/// PubSub service its subscriber.
+fn is_refused_silently(router: &Router, flow: &Flow<'_>) -> bool {
+    let is_for_room = || {
+        flow.stanza
+            .to
+            .as_ref()
+            .is_some_and(|to| router.trust_policy.is_relay(to))
+    };
+    match flow.stanza.kind {
+        Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
+        Kind::Message(_) => {
+            let view = StanzaView::new(&flow.stanza);
+            match view.content() {
+                Content::Empty | Content::Receipt => true,
+                Content::Metadata | Content::Data => !is_for_room(),
+                Content::Visible => flow.sender.is_none() && view.is_notification(),
             }
-            _ => false,
         }
+        _ => false,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, StanzaError};
 
-use crate::{Flow, Router, deliver};
+use crate::{Flow, Point, Router};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
 pub(crate) async fn received(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
@@ -35,10 +35,12 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     let Some(account) = sessions.first().map(|session| session.account.clone()) else {
         return Ok(());
     };
-    if !deliver::filter_received(router, flow, &account).await? {
+    if !router.filter_received(flow, &account).await? {
         return Ok(());
     }
-    router.screen_presence(&mut flow.stanza, &account);
+    if !router.run_stages(Point::Presence, flow).await? {
+        return Ok(());
+    }
     if let Some(from) = &flow.stanza.from
         && !router.hosts().contains(from.domain())
         && !router.trust_policy.is_relay(from)
@@ -87,17 +89,16 @@ async fn handle_for_account(
         Some(session) => Some(session.account.clone()),
         None => router.accounts.find_recipient(flow, to).await?,
     };
-    if account.is_none() {
-        deliver::filter_for_unknown(router, flow)?;
+    if account.is_none() && !router.run_stages(Point::ToAccount, flow).await? {
+        return Ok(());
     }
     if let Some(account) = &account
-        && !deliver::filter_received(router, flow, account).await?
+        && !router.filter_received(flow, account).await?
     {
         return Ok(());
     }
-    router.screen_subscription(flow, account.as_ref(), to).await;
-    if let Some(account) = &account {
-        router.record_received(flow, account)?;
+    if !router.run_stages(Point::Subscription, flow).await? {
+        return Ok(());
     }
     match router.features().ports().handler_of(kind) {
         Some(feature) => {

@@ -3,12 +3,15 @@
 //! An excess is refused, not delayed: the stanzas of contacts come on the same streams. Accounts that do not exist count
 //! like all others, so the rates do not show which ones exist.
 
+use std::sync::Arc;
+
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use tokio::time::Instant;
 
 use crate::{
-    Account, ContentBarrier, Flow, Router, StanzaView, Trust, over_quota, should_store, solicited::is_solicited,
+    Account, ContentBarrier, Flow, Router, StanzaView, Trust, Verdict, over_quota, should_store,
+    solicited::is_solicited,
 };
 
 /// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
@@ -103,16 +106,17 @@ impl RemoteStrangers {
 }
 
 impl Router {
+    /// Stage: rate-limits stanzas from remote strangers.
+    pub fn limit_rate<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.admit_remote_stranger(flow, flow.recipient.as_deref()).into()
+    }
+
     /// Counts a stanza for a local address, if it is from a remote stranger. `account` has its profile loaded; `None`: the
     /// recipient does not exist. Returns false if the stanza must be dropped.
     ///
     /// # Errors
     /// `resource-constraint` if the sender has reached a limit.
-    pub(crate) fn admit_remote_stranger(
-        &self,
-        flow: &Flow<'_>,
-        account: Option<&Account>,
-    ) -> Result<bool, StanzaError> {
+    fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
         let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
         let is_remote = |sender: &&Jid| is_new && !self.services().is_local(sender.domain());
         let relayed_for = self.relayed_for(flow, account).filter(is_remote);

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use events::EventType;
-use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use storage::LogDirection;
 
 use crate::{
-    FilterResult, Flow, Router, Session, Side, Step, message_store, panics::catch_panic, pending_acks::StanzaNumber,
-    unavailable,
+    Flow, Point, Router, Session, Step, message_store, panics::catch_panic, pending_acks::StanzaNumber, unavailable,
 };
 
 impl Router {
@@ -25,69 +24,23 @@ impl Router {
         self.finish(flow, outcome).await;
     }
 
-    /// Filters a stanza of a local client, and sends it.
+    /// Passes a local client's stanza through the stages, and sends it.
     pub(crate) async fn send_for_client(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        if let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) {
-            self.check_self_test(sender, &flow.stanza)?;
-            note_recipient(flow);
-            return Box::pin(self.dispatch(flow)).await;
-        }
-        if !self.blocklist().check(flow)? {
+        if !self.run_stages(Point::FromClient, flow).await? {
             return Ok(());
         }
-        match self.features().filter(Side::Sending, flow) {
-            FilterResult::Drop => return Ok(()),
-            FilterResult::Refuse(error) => return Err(error),
-            FilterResult::Continue => {}
-        }
-        if let Some(sender) = flow.sender
-            && let Some(limits) = self.accounts.young_limits(&sender.account)
-        {
-            Box::pin(self.count_new_recipients(sender, &limits, &flow.stanza)).await?;
-        }
-        if !self.screen(flow).await? {
-            return Ok(());
-        }
-        let may_release = self.note_outgoing(flow);
-        note_recipient(flow);
-        if self.multicast(flow).await? {
-            return Ok(());
-        }
-        if matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set)) && flow.stanza.has("query", ns::REGISTER) {
-            Box::pin(self.note_room_registration(flow)).await?;
-        }
-        self.note_correspondent(flow);
-        self.record_sent(flow)?;
-        self.keep_sent(flow)?;
         let outcome = match flow.stanza.kind {
             Kind::Message(MessageType::Error) if flow.stanza.to.is_none() => Ok(()),
             Kind::Presence(kind) => self.send_presence_of_client(flow, kind).await,
             _ => self.dispatch(flow).await,
         };
-        if let Some(sender) = flow.sender.filter(|_| may_release) {
-            self.review_held(&sender.account).await;
-        }
+        self.run_stages(Point::Routed, flow).await?;
         outcome
-    }
-
-    /// Refuses all that the self-test does not need. Its stanzas pass no filter, no rule and no archive, so they must not
-    /// reach anybody else.
-    fn check_self_test(&self, sender: &Session, stanza: &Stanza) -> Result<(), StanzaError> {
-        let is_allowed = match (stanza.kind, &stanza.to, &stanza.children[..]) {
-            (Kind::Message(_), Some(to), _) => *to == sender.jid,
-            (Kind::Iq(IqType::Get), Some(to), [payload]) => {
-                matches!(payload.ns(), ns::HTTP_UPLOAD | ns::EXTERNAL_SERVICES)
-                    && to.local().is_none()
-                    && self.host_of(to) == sender.jid.domain()
-            }
-            _ => false,
-        };
-        is_allowed.then_some(()).ok_or_else(|| Condition::Forbidden.into())
     }
 
     /// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the
     /// own account is archived and copied when it is received.
-    fn keep_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    pub(crate) fn keep_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
             return Ok(());
         };
@@ -144,6 +97,14 @@ impl Router {
         }
     }
 
+    /// Passes a stanza from a remote server or a component through the stages, and sends it.
+    pub(crate) async fn send_for_server(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        if !self.run_stages(Point::FromServer, flow).await? {
+            return Ok(());
+        }
+        self.dispatch(flow).await
+    }
+
     /// Routes a stanza created by the server or a feature. It has both addresses.
     pub async fn route(self: &Arc<Self>, stanza: Stanza) {
         self.tracer.trace_returned_error(&stanza);
@@ -155,7 +116,7 @@ impl Router {
         self.tracer.trace_returned_error(&stanza);
         let mut flow = Flow::new(stanza, None);
         self.tracer.begin_trace(&mut flow);
-        let outcome = catch_panic(self.screen_and_dispatch(&mut flow)).await;
+        let outcome = catch_panic(self.send_for_server(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
 
@@ -207,24 +168,11 @@ impl Router {
             None => Box::pin(self.route_bounce(answer)).await,
         }
     }
-}
 
-/// Notes who learns a client's full JID from its stanza. Subscriptions come from the bare JID, and the server itself
-/// answers IQs to other people's bare JIDs. The client's own server need not be remembered.
-fn note_recipient(flow: &Flow<'_>) {
-    let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
-        return;
-    };
-    if to.as_str() == sender.jid.domain() {
-        return;
-    }
-    if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
-        sender.add_asked(to);
-    }
-    match flow.stanza.kind {
-        Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),
-        Kind::Iq(_) if to.local().is_none() || !to.is_bare() => sender.add_recipient(to),
-        Kind::Presence(PresenceType::Unavailable) => sender.remove_recipient(to),
-        Kind::Iq(_) | Kind::Presence(_) => {}
+    /// Sends an error that this server has made in the name of a recipient, who may be blocked.
+    pub(crate) async fn route_bounce(self: &Arc<Self>, answer: Stanza) {
+        let mut flow = Flow::new(answer, None);
+        flow.is_bounce = true;
+        self.route_flow(flow).await;
     }
 }

@@ -18,7 +18,8 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 
 use crate::{
-    Account, ContentBarrier, Context, Flow, Router, Service, StanzaView, Trust, peers::frame, solicited::is_solicited,
+    Account, ContentBarrier, Context, Flow, Router, Service, StanzaView, Trust, Verdict, peers::frame,
+    solicited::is_solicited,
 };
 pub use counts::{SenderCounts, SenderKind, Suspicion};
 use table::Table;
@@ -91,9 +92,17 @@ impl Router {
         });
     }
 
+    /// Stage: counts a stanza from a stranger. IQs count only if their recipient exists.
+    pub fn count_stranger<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        if flow.recipient.is_some() || !matches!(flow.stanza.kind, Kind::Iq(_)) {
+            self.count_received(flow, flow.recipient.as_deref());
+        }
+        Verdict::Continue
+    }
+
     /// Counts a stanza for a local address if its sender is a stranger. `account` is `None` if it does not exist:
     /// whoever guesses addresses sends many such stanzas.
-    pub(crate) fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
+    fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
         let is_known = |from: &Jid| {
             account.is_some_and(|account| from.bare_str() == account.jid.as_str() || account.knows(from.bare_str()))
         };

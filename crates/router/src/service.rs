@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
-use crate::{Context, Flow, Hosts, Router, deliver, expects_answer, iq, presence};
+use crate::{Context, Flow, Hosts, Point, Router, deliver, expects_answer, iq, multicast::expand_multicast, presence};
 
 /// Permit to send a long answer. The next one waits until this is dropped.
 pub type AnswerPermit = Box<dyn Send + Sync>;
@@ -105,7 +105,7 @@ struct Accounts;
 impl Service for Accounts {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         // Copies of a client's stanza were made before.
-        if flow.sender.is_none() && cx.router.multicast(flow).await? {
+        if flow.sender.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
             return Ok(());
         }
         match flow.stanza.kind {
@@ -269,14 +269,9 @@ impl Router {
     /// Hands a stanza to the service of its recipient's domain. Without a recipient it is for the sender's own account
     /// (RFC 6120 §10.3).
     pub(crate) async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        // The stanza of a local client was checked before its filters ran.
-        if flow.sender.is_none() && !self.blocklist().check(flow)? {
+        if !self.run_stages(Point::Dispatch, flow).await? {
             return Ok(());
         }
-        if self.take_answer(&flow.stanza) {
-            return Ok(());
-        }
-        self.record_for_room(flow)?;
         let service = match (&flow.stanza.to, flow.sender) {
             (Some(to), _) => self.services().find(to.domain()),
             (None, Some(_)) => Some(self.services().accounts.clone()),

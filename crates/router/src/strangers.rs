@@ -9,8 +9,8 @@ use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, Presen
 use storage::StrangerPolicy;
 
 use crate::{
-    Account, Content, ContentBarrier, Flow, Router, Trust, delay::add_delay, should_store, solicited::is_solicited,
-    trust::inviters, without_error_content,
+    Account, Content, ContentBarrier, Flow, Router, Trust, Verdict, delay::add_delay, should_store,
+    solicited::is_solicited, trust::inviters, without_error_content,
 };
 
 /// Treatment of a message that is not delivered.
@@ -21,7 +21,7 @@ enum Treatment {
 }
 
 /// What a stranger policy does with a message.
-enum Verdict {
+enum Judgement {
     Deliver,
     /// An error is delivered with nothing but its condition.
     StripError,
@@ -31,54 +31,54 @@ enum Verdict {
 }
 
 impl Router {
-    /// Applies the recipient's policy to a message. Returns whether it is to be delivered now. An account that does not
-    /// exist has the policy of its host, so that the sender does not notice.
-    pub(crate) async fn screen_message(
-        self: &Arc<Self>,
-        flow: &mut Flow<'_>,
-        account: Option<&Arc<Account>>,
-        to: &Jid,
-    ) -> Result<bool, StanzaError> {
+    /// Stage: applies the recipient's policy to a message. An account that does not exist has the policy of its host,
+    /// so that the sender does not notice.
+    pub fn screen_message<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let Some(to) = flow.addressee() else {
+            return Verdict::Continue;
+        };
         if let Some(id) = flow.held_id {
             // The filters would have removed the time from a remote sender's message.
             let sent_at = self.storage().clock().micros_of(id);
-            add_delay(&mut flow.stanza, to.to_domain(), sent_at, Some("Held"));
-            return Ok(true);
+            let host = to.to_domain();
+            add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
+            return Verdict::Continue;
         }
-        let policy = self.stranger_policy(account, to);
+        let policy = self.stranger_policy(flow.recipient.as_ref(), to);
         // A stanza with hops has passed this on another node.
         if policy == StrangerPolicy::Deliver || flow.hops > 0 {
-            return Ok(true);
+            return Verdict::Continue;
         }
-        match self.judge_message(policy, flow, account) {
-            Verdict::Deliver => Ok(true),
-            Verdict::StripError => {
+        match self.judge_message(policy, flow, flow.recipient.as_ref()) {
+            Judgement::Deliver => Verdict::Continue,
+            Judgement::StripError => {
                 if let Some(error) = without_error_content(&flow.stanza) {
                     flow.stanza = error;
                 }
-                Ok(true)
+                Verdict::Continue
             }
-            Verdict::Drop => Ok(false),
-            Verdict::Withhold(treatment, author) => {
-                Box::pin(self.withhold(treatment, account, &author, flow.stanza.clone())).await?;
+            Judgement::Drop => Verdict::Stop,
+            Judgement::Withhold(treatment, author) => Verdict::wait(async move {
+                self.withhold(treatment, flow.recipient.as_ref(), &author, flow.stanza.clone())
+                    .await?;
                 Ok(false)
-            }
+            }),
         }
     }
 
-    fn judge_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Verdict {
+    fn judge_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Judgement {
         let message = &flow.stanza;
         let view = self.trust_policy.view(message);
         let Some(author) = view.author() else {
-            return Verdict::Deliver;
+            return Judgement::Deliver;
         };
         if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
             // The user did not ask for a notification that somebody else caused, as by subscribing the user to a node.
             return match account.zip(flow.initiator()) {
                 Some((account, cause)) if treatment(policy, self.trust_policy.trust(account, cause)).is_some() => {
-                    Verdict::Drop
+                    Judgement::Drop
                 }
-                _ => Verdict::Deliver,
+                _ => Judgement::Deliver,
             };
         }
 
@@ -87,37 +87,41 @@ impl Router {
             |it| self.trust_policy.sender_of(it, message).trust,
         );
         let Some(treatment) = treatment(policy, trust) else {
-            return Verdict::Deliver;
+            return Judgement::Deliver;
         };
         // What a local room or pubsub service says itself is no text of a stranger.
         let is_of_service = author.is_bare() && self.trust_policy.is_relay(author);
         let is_wanted = account.is_some_and(|it| is_invitation_of_contact(it, message) || is_solicited(it, &view));
         if is_of_service || is_wanted {
-            return Verdict::Deliver;
+            return Judgement::Deliver;
         }
         if message.kind.is_error() {
             return match self.trust_policy.is_generated(flow) {
-                true => Verdict::Deliver,
-                false => Verdict::StripError,
+                true => Judgement::Deliver,
+                false => Judgement::StripError,
             };
         }
         // A chat state is not worth an error.
         if !view.counts_for(ContentBarrier::StrangerPolicy) {
-            return Verdict::Drop;
+            return Judgement::Drop;
         }
         if !view.is_notification() {
-            return Verdict::Withhold(treatment, author.clone());
+            return Judgement::Withhold(treatment, author.clone());
         }
         // OMEMO in a group needs the device lists of members who are not contacts.
         match view.content() == Content::Metadata && flow.initiator().is_none() {
-            true => Verdict::Deliver,
-            false => Verdict::Drop,
+            true => Judgement::Deliver,
+            false => Judgement::Drop,
         }
     }
 
-    /// Applies the recipient's policy to available, unavailable and error presence. That of a stranger keeps only its
-    /// capabilities (XEP-0115), which a call needs, or its error condition.
-    pub(crate) fn screen_presence(&self, presence: &mut Stanza, account: &Arc<Account>) {
+    /// Stage: applies the recipient's policy to available, unavailable and error presence. That of a stranger keeps
+    /// only its capabilities (XEP-0115), which a call needs, or its error condition.
+    pub fn screen_presence<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let Some(account) = &flow.recipient else {
+            return Verdict::Continue;
+        };
+        let presence = &mut flow.stanza;
         let policy = self.stranger_policy(Some(account), &account.jid);
         let is_screened = policy != StrangerPolicy::Deliver
             && treatment(policy, self.trust_policy.sender_of(account, presence).trust).is_some();
@@ -127,24 +131,26 @@ impl Router {
                 None => presence.children.retain(|child| child.is_in(ns::CAPS)),
             }
         }
+        Verdict::Continue
     }
 
-    /// Applies the recipient's policy to a subscription stanza. That of a stranger goes on without its contents.
-    pub(crate) async fn screen_subscription(
-        self: &Arc<Self>,
-        flow: &mut Flow<'_>,
-        account: Option<&Arc<Account>>,
-        to: &Jid,
-    ) {
+    /// Stage: applies the recipient's policy to a subscription stanza. That of a stranger goes on without its contents.
+    pub fn screen_subscription<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let Some(to) = &flow.stanza.to else {
+            return Verdict::Continue;
+        };
+        let account = flow.recipient.as_ref();
         let policy = self.stranger_policy(account, to);
         let from = flow.stanza.from.as_ref().filter(|_| policy != StrangerPolicy::Deliver);
-        let Some(from) = from.map(Jid::to_bare) else { return };
+        let Some(from) = from.map(Jid::to_bare) else {
+            return Verdict::Continue;
+        };
         let trust = account.map_or_else(
             || self.trust_policy.trust_of_server(&from),
             |account| self.trust_policy.trust(account, &from),
         );
         let Some(treatment) = treatment(policy, trust) else {
-            return;
+            return Verdict::Continue;
         };
         let text = flow.stanza.find("status", ns::CLIENT).map(Child::text);
         // XEP-0379: the token of the user's own invitation still works. It is written anew, without other contents.
@@ -152,21 +158,30 @@ impl Router {
         let token = token.map(|token| Element::new("preauth", ns::PRE_AUTH).attr("token", token));
         flow.stanza.children = token.iter().map(Child::from_element).collect();
         let Some(text) = text.filter(|_| flow.stanza.kind == Kind::Presence(PresenceType::Subscribe)) else {
-            return;
+            return Verdict::Continue;
         };
         let message = Stanza::message(MessageType::Chat).from(from.clone()).to(to.to_bare());
         let message = message.child(&Element::new("body", ns::CLIENT).text(text));
-        if let Err(error) = Box::pin(self.withhold(treatment, account, &from, message.clone())).await {
-            let why = error.text.as_deref().unwrap_or_default();
-            let text = format!("your contact request was passed on without its text: {why}");
-            flow.effects
-                .extend(message.bounce(&StanzaError::with_text(error.condition, text)));
-        }
+        let effects = &mut flow.effects;
+        Verdict::wait(async move {
+            if let Err(error) = self.withhold(treatment, account, &from, message.clone()).await {
+                let why = error.text.as_deref().unwrap_or_default();
+                let text = format!("your contact request was passed on without its text: {why}");
+                effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
+            }
+            Ok(true)
+        })
+    }
+
+    /// Stage: counts a client's stanza to a remote stranger, and notes whether it may release held messages.
+    pub fn watch_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        flow.may_add_contact = self.note_outgoing(flow);
+        Verdict::Continue
     }
 
     /// Counts the stanza of a client if it is for a remote stranger. Returns whether it may make a contact of somebody
     /// whose messages are held. Call it before the recipient is noted as a contact.
-    pub(crate) fn note_outgoing(&self, flow: &Flow<'_>) -> bool {
+    fn note_outgoing(&self, flow: &Flow<'_>) -> bool {
         let Some(account) = flow.sender.map(|sender| &sender.account) else {
             return false;
         };

@@ -13,8 +13,8 @@ use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Pr
 use storage::{StorageError, YoungUse};
 
 use crate::{
-    Account, ContentBarrier, Context, Router, Session, StanzaView, database_timeout::within_timeout, should_store,
-    unavailable,
+    Account, ContentBarrier, Context, Flow, Router, Session, StanzaView, Verdict, database_timeout::within_timeout,
+    should_store, unavailable,
 };
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -102,12 +102,26 @@ impl Account {
 }
 
 impl Router {
+    /// Stage: enforces the new-recipient quota of young accounts and guests.
+    pub fn limit_recipients<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        let Some(sender) = flow.sender else {
+            return Verdict::Continue;
+        };
+        let Some(limits) = self.accounts.young_limits(&sender.account) else {
+            return Verdict::Continue;
+        };
+        Verdict::wait(async move {
+            self.count_new_recipients(sender, &limits, &flow.stanza).await?;
+            Ok(true)
+        })
+    }
+
     /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
     /// here: the sender decides what is in its roster.
     ///
     /// # Errors
     /// `policy-violation` if there are too many.
-    pub(crate) async fn count_new_recipients(
+    async fn count_new_recipients(
         &self,
         sender: &Session,
         limits: &YoungLimits,

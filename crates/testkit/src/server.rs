@@ -137,7 +137,7 @@ impl Server {
             ..Default::default()
         });
         let features = features::all(&Arc::new(ArcSwap::from_pointee(setup.features)), &authenticator);
-        let router = Router::new(storage, hosts, features, setup.router);
+        let router = features::build_router(storage, hosts, features, setup.router);
         router.refresh_sharing().await.expect("groups are read");
         router.announce_settings().await;
         tokio::spawn(router.clone().follow_sharing());

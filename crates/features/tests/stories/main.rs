@@ -38,6 +38,7 @@ mod services;
 mod shared_blocklists;
 mod shared_rosters;
 mod spam;
+mod stages;
 mod stanza_ids;
 mod strangers;
 mod subscription;

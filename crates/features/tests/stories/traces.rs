@@ -155,7 +155,7 @@ impl Site {
         let hosts = self.storage.hosts().seed(&["localhost"]).await.unwrap();
         let mut settings = router::Settings::default();
         settings.trace.max_bytes = max_bytes;
-        Router::new(self.storage.clone(), hosts, Vec::new(), settings)
+        features::build_router(self.storage.clone(), hosts, Vec::new(), settings)
     }
 
     fn set_minute(&self, minute: i64) {

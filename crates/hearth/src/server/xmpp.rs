@@ -108,7 +108,7 @@ impl Xmpp {
         features.push(integrations.clone());
         let component_settings = settings.live();
         features.push(component::PrivilegedPresence::new(&component_settings));
-        let router = Router::new(store.storage.clone(), store.hosts.clone(), features, settings.read());
+        let router = features::build_router(store.storage.clone(), store.hosts.clone(), features, settings.read());
         certificate_manager.router = Some(Arc::clone(&router));
         sources.connect(&router);
         router.refresh_sharing().await.context("the groups cannot be read")?;

@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::StoredMessage;
 
-use crate::{Context, Flow, Router, expects_answer, trust::inviters};
+use crate::{Context, Flow, Router, Verdict, expects_answer, trust::inviters};
 pub(crate) use changes::BlocklistService;
 pub use removal::Removed;
 pub use rules::BlockRule;
@@ -172,11 +172,17 @@ impl Router {
         Blocklist { router: self }
     }
 
-    /// Sends an error that this server has made in the name of a recipient, who may be blocked.
-    pub(crate) async fn route_bounce(self: &Arc<Self>, answer: Stanza) {
-        let mut flow = Flow::new(answer, None);
-        flow.is_bounce = true;
-        self.route_flow(flow).await;
+    /// Stage: rejects a local client's stanza to a blocked address.
+    pub fn block_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.blocklist().check(flow).into()
+    }
+
+    /// Stage: rejects any other stanza from or to a blocked address.
+    pub fn block_routed<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        if flow.sender.is_some() {
+            return Verdict::Continue;
+        }
+        self.blocklist().check(flow).into()
     }
 }
 

@@ -7,7 +7,7 @@ use storage::{LogDirection, LogId, PushService};
 
 use super::Alert;
 use crate::{
-    Account, Flow, Router, SessionEntry,
+    Account, Flow, Router, SessionEntry, Verdict,
     message_rules::{should_copy, should_store},
     message_store::read_stored,
 };
@@ -29,17 +29,23 @@ impl Flow<'_> {
 }
 
 impl Router {
-    /// Notes in the flow which devices of the account a message is meant for. Called before it is delivered.
-    pub(crate) fn note_devices(&self, flow: &mut Flow<'_>, account: &Account, to: &Jid) {
+    /// Stage: selects the devices to wake if the message does not reach their sessions.
+    pub fn select_devices<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        if let (Some(account), Some(to)) = (&flow.recipient, flow.addressee()) {
+            flow.unreached = self.devices_to_wake(flow, account, to);
+        }
+        Verdict::Continue
+    }
+
+    /// The account's devices that a message is meant for.
+    fn devices_to_wake(&self, flow: &Flow<'_>, account: &Account, to: &Jid) -> Option<Box<Unreached>> {
         let mut devices = account.push_devices(|_| true);
         // A message that is routed again has been decided on. One that is not stored cannot be fetched later. Those of
         // rooms for absent members take another way: `absent_members`.
         if devices.is_empty() || flow.hops > 0 || !should_store(&flow.stanza) {
-            return;
+            return None;
         }
-        let Some(alert) = self.alert(account, None, &flow.stanza) else {
-            return;
-        };
+        let alert = self.alert(account, None, &flow.stanza)?;
         if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
             // It is for one client, as a private message in a room is. Other sessions get their own, or need none. A
             // device that logs in later finds it in the archive.
@@ -50,7 +56,7 @@ impl Router {
             };
             devices.retain(|device| is_archived && !has_session(&device.resource));
         }
-        flow.unreached = Some(Box::new(Unreached { devices, alert }));
+        Some(Box::new(Unreached { devices, alert }))
     }
 
     /// Wakes the devices that a message has not reached. Called when it is delivered or stored.

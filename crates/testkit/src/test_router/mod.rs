@@ -100,7 +100,7 @@ impl Harness {
         let settings = settings.live();
         let mut features = features::all(&settings, &authenticator);
         features.extend(more);
-        let router = Router::new(storage, hosts, features, bounds);
+        let router = features::build_router(storage, hosts, features, bounds);
         router.announce_settings().await;
         Self {
             router,

@@ -1,0 +1,114 @@
+//! The stages that the router provides. Like all others, they run only where the list of stages names them.
+
+use std::sync::Arc;
+
+use protocol::{Condition, IqType, Kind, PresenceType, Stanza, StanzaError, ns};
+
+use crate::{Account, Flow, Router, Session, Side, Step, Verdict};
+
+pub use crate::{
+    multicast::expand_multicast,
+    policy::{apply_policy, apply_policy_unless_blocked},
+};
+
+/// Dispatches the stanzas of the self-test directly, bypassing the remaining stages of this point.
+pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) else {
+        return Verdict::Continue;
+    };
+    if let Err(error) = check_self_test(router, sender, &flow.stanza) {
+        return Verdict::Refuse(error);
+    }
+    note_recipient(flow);
+    Verdict::wait(async move { router.dispatch(flow).await.map(|()| false) })
+}
+
+/// Runs the features' filters for [`Side::Sending`].
+pub fn sender_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    router.features().filter(Side::Sending, flow).into()
+}
+
+/// Remembers who learns the client's full JID from the stanza.
+pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    note_recipient(flow);
+    Verdict::Continue
+}
+
+/// Makes a stranger whom the user writes to count as a contact.
+pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    router.note_correspondent(flow);
+    Verdict::Continue
+}
+
+/// Adds a message to its sender's archive, and sends carbons to the sender's other clients.
+pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    router.keep_sent(flow).into()
+}
+
+/// Consumes the response to a request that this server has sent.
+pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    if router.take_answer(&flow.stanza) {
+        Verdict::Stop
+    } else {
+        Verdict::Continue
+    }
+}
+
+/// Reclassifies the delivery trace, now that the recipient's contacts are in memory.
+pub fn review_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    if flow.recipient.is_some() {
+        router.tracer.review_trace(flow);
+    }
+    Verdict::Continue
+}
+
+/// Runs the features' filters for [`Side::Receiving`].
+pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    if flow.recipient.is_none() {
+        return Verdict::Continue;
+    }
+    let result = router.features().filter(Side::Receiving, flow);
+    if !result.is_continue()
+        && let Some(profile) = flow.recipient.as_deref().and_then(Account::loaded)
+        && let Some(from) = &flow.stanza.from
+        && profile.blocked().matches(from)
+    {
+        router.tracer.trace_flow(flow, Step::BlockedByRecipient);
+    }
+    result.into()
+}
+
+/// Refuses all that the self-test does not need. Its stanzas pass no filter, no rule and no archive, so they must not
+/// reach anybody else.
+fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result<(), StanzaError> {
+    let is_allowed = match (stanza.kind, &stanza.to, &stanza.children[..]) {
+        (Kind::Message(_), Some(to), _) => *to == sender.jid,
+        (Kind::Iq(IqType::Get), Some(to), [payload]) => {
+            matches!(payload.ns(), ns::HTTP_UPLOAD | ns::EXTERNAL_SERVICES)
+                && to.local().is_none()
+                && router.host_of(to) == sender.jid.domain()
+        }
+        _ => false,
+    };
+    is_allowed.then_some(()).ok_or_else(|| Condition::Forbidden.into())
+}
+
+/// Notes who learns a client's full JID from its stanza. Subscriptions come from the bare JID, and the server itself
+/// answers IQs to other people's bare JIDs. The client's own server need not be remembered.
+fn note_recipient(flow: &Flow<'_>) {
+    let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
+        return;
+    };
+    if to.as_str() == sender.jid.domain() {
+        return;
+    }
+    if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
+        sender.add_asked(to);
+    }
+    match flow.stanza.kind {
+        Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),
+        Kind::Iq(_) if to.local().is_none() || !to.is_bare() => sender.add_recipient(to),
+        Kind::Presence(PresenceType::Unavailable) => sender.remove_recipient(to),
+        Kind::Iq(_) | Kind::Presence(_) => {}
+    }
+}

@@ -1,0 +1,13 @@
+//! What the rest of the server plugs into the router.
+
+use std::sync::Arc;
+
+use crate::{Feature, Stage};
+
+/// The second argument of [`Router::new`](crate::Router::new).
+pub struct Extensions {
+    /// The features, in the order in which they are called.
+    pub features: Vec<Arc<dyn Feature>>,
+    /// The stages. Those of one [`Point`](crate::Point) run in this order.
+    pub stages: Vec<Stage>,
+}
