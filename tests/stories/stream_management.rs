@@ -92,7 +92,10 @@ async fn a_client_that_resumes_gets_nothing_of_a_sender_who_was_blocked_meanwhil
         let message = protocol::Stanza::parse(chat(&lost.jid, body).as_bytes()).unwrap();
         server.router.route(message.from(from.parse().unwrap())).await;
     }
-    server.router.blocklist().set_configured(["spam.example".to_owned()]);
+    server
+        .router
+        .blocklist()
+        .set_configured(vec!["spam.example".to_owned()]);
     assert_eq!(bodies(&lost.resume(&server).await.all().await), [2]);
 }
 

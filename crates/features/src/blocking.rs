@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use antispam::Antispam;
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Profile, Request, Side, To, Xep,
@@ -207,7 +208,11 @@ impl Blocking {
         }
         end_directed(cx, account).await;
         // After an error the block still holds: replays leave out what a blocked address has sent.
-        if let Err(error) = cx.remove_waiting(account, &|sender| is_blocked(account, sender)).await {
+        if let Err(error) = Antispam::of(cx.router())
+            .blocklist
+            .remove_waiting(account, &|sender| is_blocked(account, sender))
+            .await
+        {
             tracing::warn!(target: "blocking", %error, "could not delete the messages and requests of a blocked address");
         }
         self.quota.forget(account.id);

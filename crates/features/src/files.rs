@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use antispam::Antispam;
 use files::{Files, SlotError, SlotRequest};
 use protocol::{
     Condition, Element, IqType, Jid, Kind, StanzaError, ns,
@@ -80,7 +81,10 @@ impl UploadService {
             false => self.files.slot(wanted).await,
         };
         let slot = slot.map_err(|error| refusal(cx, error))?;
-        cx.count_upload_if_young(&session.account, request.size).await?;
+        Antispam::of(cx.router())
+            .young
+            .count_upload_if_young(&session.account, request.size)
+            .await?;
         Ok(http_upload::slot(&slot.put, &slot.get))
     }
 }

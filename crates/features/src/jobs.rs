@@ -8,8 +8,9 @@ use std::{
     time::Duration,
 };
 
+use antispam::{Antispam, Removed};
 use jobs::{Done, HOUR, Job, MINUTE, Outcome};
-use router::{Removed, Router};
+use router::Router;
 use storage::Storage;
 use text::{StaticText, text};
 
@@ -119,12 +120,21 @@ async fn fetch_lists(router: Arc<Router>) -> Outcome {
 async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Outcome {
     // The removal comes one period after the change. Until then, that of the administrator has the numbers.
     if !is_due.load(Ordering::Relaxed) {
-        is_due.store(router.take_blocklist_change(), Ordering::Relaxed);
+        is_due.store(
+            Antispam::of(&router).blocklist.take_blocklist_change(),
+            Ordering::Relaxed,
+        );
         return Ok(Done::skipped());
     }
     let mut removed = Removed::default();
-    router.remove_blocked(&mut removed, Duration::MAX).await?;
-    is_due.store(router.take_blocklist_change(), Ordering::Relaxed);
+    Antispam::of(&router)
+        .blocklist
+        .remove_blocked(&mut removed, Duration::MAX)
+        .await?;
+    is_due.store(
+        Antispam::of(&router).blocklist.take_blocklist_change(),
+        Ordering::Relaxed,
+    );
     let count = removed.messages + removed.held + removed.requests + removed.subscriptions + removed.occupants;
     Ok(Done::deleted(count))
 }

@@ -10,6 +10,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         auth::LIMITS,
         c2s::LIMITS,
         router::LIMITS,
+        antispam::LIMITS,
         features::LIMITS,
         muc::LIMITS,
         pubsub::LIMITS,

@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use antispam::Antispam;
 use auth::Authenticator;
 use ops::properties::Properties;
 use router::Router;
@@ -98,7 +99,7 @@ impl PropertyWatch {
             self.settings.replace(values);
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
                 router.announce_settings().await;
-                router.apply_blocklist().await;
+                Antispam::of(&router).blocklist.apply(&router).await;
             }));
         }
     }

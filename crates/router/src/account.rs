@@ -1,6 +1,7 @@
 //! Local accounts, with their rosters and block lists in memory.
 
 mod profile;
+mod young;
 
 use std::{
     collections::HashMap,
@@ -29,6 +30,7 @@ use crate::{
 };
 
 pub use profile::{Blocked, Contacts, Profile};
+pub use young::YoungLimits;
 
 /// An account of this server. All its sessions share one value.
 #[derive(Debug)]
@@ -42,7 +44,7 @@ pub struct Account {
     /// The server itself, which tests its services as a client.
     pub is_self_test: bool,
     /// Limits of a guest, or of an account that its user has registered. A login sets them.
-    pub(crate) young: ArcSwapOption<crate::YoungLimits>,
+    pub(crate) young: ArcSwapOption<YoungLimits>,
     /// End of its youth in microseconds since 1970, as a login or the database has told. `None` if neither was asked.
     pub(crate) young_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,

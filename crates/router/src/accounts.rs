@@ -221,14 +221,14 @@ impl Accounts {
     }
 
     /// The limits of a sender, if it is young or a guest.
-    pub(crate) fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
+    pub fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
         let limits = account.young.load();
         let limits = limits.as_ref().filter(|it| self.storage.now() < it.until);
         limits.cloned()
     }
 
     /// Whether the sender of a stanza is a young account. It has logged in, so this needs no database.
-    pub(crate) fn is_young_sender(&self, sender: &Jid) -> bool {
+    pub fn is_young_sender(&self, sender: &Jid) -> bool {
         let account = self.cached(sender.bare_str());
         let until = account
             .filter(|it| !it.is_anonymous)
@@ -237,7 +237,7 @@ impl Accounts {
     }
 
     /// Asks the database, because the account's sessions may be on other nodes.
-    pub(crate) async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
+    pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
         let origin = self.storage.accounts().origin(account.id).await?;
         let until = origin.and_then(|origin| origin.young_until);
         *account.young_until.lock() = Some(until.unwrap_or_default());

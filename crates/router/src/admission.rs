@@ -147,7 +147,7 @@ fn is_own_presence(stanza: &Stanza) -> bool {
 }
 
 /// Tells a client that it is no longer this occupant of a room, for a technical reason (XEP-0045 §15.6).
-pub(crate) fn removed_from_room(occupant: Jid) -> Stanza {
+pub fn removed_from_room(occupant: Jid) -> Stanza {
     let item = Element::new("item", ns::MUC_USER)
         .attr("affiliation", "none")
         .attr("role", "none");

@@ -66,8 +66,8 @@ impl Router {
         if before.is_none() && session.has_push() {
             Box::pin(self.read_kept(session)).await;
         }
-        if before.is_none() && self.may_have_held(&session.account) {
-            self.review_held(&session.account).await;
+        if before.is_none() {
+            self.abuse_control.review_held(self, &session.account).await;
         }
     }
 

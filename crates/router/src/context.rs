@@ -26,6 +26,12 @@ pub struct Context {
 
 /// Storage, domains and features.
 impl Context {
+    /// The router, for extensions that provide stages or hooks. Features should prefer the methods of this handle.
+    #[must_use]
+    pub fn router(&self) -> &Arc<Router> {
+        &self.router
+    }
+
     /// The database.
     #[must_use]
     pub fn storage(&self) -> &Storage {
@@ -451,5 +457,10 @@ impl Context {
     /// [`Feature::node_message`](crate::Feature::node_message).
     pub fn send_to_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
+    }
+
+    /// Deletes a message that a session has locked: [`Router::discard_message`].
+    pub fn discard_message(&self, session: &Session, row: LogId) {
+        self.router.discard_message(session, row);
     }
 }

@@ -12,8 +12,8 @@ pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waits for the result of a query, which must not change the database.
 ///
 /// # Errors
-/// The error of the database, or [`StorageError::Unavailable`] after [`DATABASE_TIMEOUT`].
-pub(crate) async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
+/// The error of the database, or [`StorageError::Unavailable`] after `DATABASE_TIMEOUT`.
+pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     let answer = tokio::time::timeout(DATABASE_TIMEOUT, query).await;
     answer.unwrap_or_else(|_| Err(StorageError::timed_out("no answer within 5 seconds")))
 }

@@ -32,7 +32,7 @@ impl Delivery {
 }
 
 /// Adds a time (microseconds since 1970) to a stanza for an account of `host`, once. IQs have no delay.
-pub(crate) fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: i64, reason: Option<&str>) {
+pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: i64, reason: Option<&str>) {
     let is_ours = |child: &Child| {
         child.is("delay", ns::DELAY)
             && Delay::parse(&child.to_element()).is_some_and(|delay| delay.from.as_ref() == Some(&host))

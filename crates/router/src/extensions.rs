@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Feature, Stage};
+use crate::{AbuseControl, Blocklist, Feature, Stage};
 
 /// The second argument of [`Router::new`](crate::Router::new).
 pub struct Extensions {
@@ -10,4 +10,8 @@ pub struct Extensions {
     pub features: Vec<Arc<dyn Feature>>,
     /// The stages. Those of one [`Point`](crate::Point) run in this order.
     pub stages: Vec<Stage>,
+    /// Abuse prevention.
+    pub abuse_control: Arc<dyn AbuseControl>,
+    /// The server's block list.
+    pub blocklist: Arc<dyn Blocklist>,
 }

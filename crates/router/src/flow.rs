@@ -19,7 +19,7 @@ pub struct Flow<'a> {
     /// Its recipient, if that is a local account. Set on the receiving side only.
     pub recipient: Option<Arc<Account>>,
     /// See [`Flow::initiator`]; only for stanzas without a `sender`.
-    pub(crate) initiator: Option<Jid>,
+    pub initiator: Option<Jid>,
     /// The real author of a local PubSub notification.
     pub(crate) publisher: Option<Jid>,
     /// See [`Flow::screened_recipients`].
@@ -31,13 +31,13 @@ pub struct Flow<'a> {
     /// Whether a feature made it from a stanza with several recipients.
     pub(crate) is_copy: bool,
     /// Whether it is an error that this server has made in the name of a recipient.
-    pub(crate) is_bounce: bool,
+    pub is_bounce: bool,
     /// Number of nodes that the stanza was sent to after the session had left them.
-    pub(crate) hops: u8,
+    pub hops: u8,
     /// Whether the stanza is only for sessions of this node, because other nodes have it already.
     pub(crate) local_only: bool,
     /// Whether the message counts against the quota of its recipient already.
-    pub(crate) is_counted: bool,
+    pub is_counted: bool,
     /// Whether it was on its way to a session before, which has gone.
     pub(crate) is_rerouted: bool,
     /// Whether the message still needs its event `message.sent`.
@@ -45,7 +45,7 @@ pub struct Flow<'a> {
     /// Whether the stanza may turn a stranger into a contact. Stages set it for those that run after routing.
     pub may_add_contact: bool,
     /// ID under which the message was held, if it is being released.
-    pub(crate) held_id: Option<storage::LogId>,
+    pub held_id: Option<storage::LogId>,
     /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
     pub(crate) fingerprint: Option<u64>,
     /// Devices with push whose sessions have not got the message so far.
@@ -53,7 +53,7 @@ pub struct Flow<'a> {
     /// The trace of the stanza, once it is known.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
-    pub(crate) effects: Vec<Stanza>,
+    pub effects: Vec<Stanza>,
     /// Locks to hold until these are sent.
     pub(crate) locks: Locks,
 }

@@ -52,7 +52,7 @@ impl Hosts {
     }
 
     /// Policy of a host for the messages of strangers.
-    pub(crate) fn strangers(&self, domain: &str) -> StrangerPolicy {
+    pub fn strangers(&self, domain: &str) -> StrangerPolicy {
         self.strangers.load().get(domain).copied().unwrap_or_default()
     }
 

@@ -42,7 +42,7 @@ impl Router {
             });
             let read: HashMap<_, _> = read.collect();
             // A stranger must not end a session with a message that another client acknowledges first.
-            let is_no_gap = |row: &LogId| router.may_be_removed(*row) || session.inbox.is_of_stranger(*row);
+            let is_no_gap = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_of_stranger(*row);
             let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_no_gap);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
             session.inbox.refill_without(read, &removed);

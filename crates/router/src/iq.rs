@@ -279,9 +279,7 @@ impl Router {
         for stanza in effects {
             self.route(stanza).await;
         }
-        if self.may_have_held(account) {
-            self.review_held(account).await;
-        }
+        self.abuse_control.review_held(self, account).await;
         answer
     }
 }

@@ -7,19 +7,17 @@
 //! | stanzas with several recipients | `multicast` |
 //! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
 //! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
-//! | the block list of the server | `blocklist` |
+//! | stages, and those that the router provides | `stage`, `builtin` |
+//! | interfaces to abuse prevention | `abuse` |
 //! | rules and hooks of administrators; events for other programs | `policy`; `message_events` |
 //! | stanzas that programs send for an account | `on_behalf` |
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
 //! | messages of rooms for members who are absent | `absent_members` |
-//! | contacts and strangers; senders that hit limits | `trust`, `senders` |
+//! | contacts and strangers | `trust` |
 //! | author, recipient and visible text, for all content barriers | `view`; requested events and results: `solicited` |
 //! | rules and hooks | `policy`; for PubSub notifications: `published` |
-//! | lower limits for young accounts and guests | `young` |
-//! | messages of strangers that are refused or held | `strangers`, `held` |
-//! | quotas of accounts that do not exist | `missing_accounts` |
 //! | addresses that users have written to | `correspondents` |
 //! | room for strangers and contacts in the inbox of a session | `admission` |
 //! | which messages are stored, archived and copied | `message_rules` |
@@ -48,6 +46,7 @@
 //! through their [`Context`].
 
 mod absent_members;
+mod abuse;
 mod account;
 mod accounts;
 mod admission;
@@ -55,7 +54,6 @@ mod archive_reads;
 mod audience;
 mod available;
 mod bind;
-mod blocklist;
 pub mod builtin;
 mod carbons;
 mod compliance;
@@ -71,7 +69,6 @@ mod feature;
 mod features;
 mod filter;
 mod flow;
-mod held;
 mod hosts;
 mod in_flight;
 mod inbox;
@@ -81,7 +78,6 @@ mod iq;
 mod message_events;
 mod message_rules;
 mod message_store;
-mod missing_accounts;
 mod multicast;
 mod on_behalf;
 mod panics;
@@ -95,12 +91,10 @@ mod published;
 mod push;
 mod recent_recipients;
 mod recipients;
-mod remote_strangers;
 mod removal;
 mod resync;
 mod route;
 mod sender_queues;
-mod senders;
 mod service;
 mod session;
 mod session_end;
@@ -113,13 +107,11 @@ mod slow_stanzas;
 mod solicited;
 mod stage;
 mod stanza_capture;
-mod strangers;
 mod suspended;
 mod trace;
 mod trust;
 mod undeliverable;
 mod view;
-mod young;
 
 use std::sync::{Arc, atomic::AtomicBool};
 
@@ -128,22 +120,23 @@ use protocol::Jid;
 use stage::Pipeline;
 use storage::Storage;
 
-pub use account::{Account, Blocked, Contacts, Profile, PushLock};
+pub use abuse::{AbuseControl, Blocklist};
+pub use account::{Account, Blocked, Contacts, Profile, PushLock, YoungLimits};
 pub use accounts::Accounts;
+pub use admission::removed_from_room;
 pub use async_trait::async_trait;
 pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
-pub use blocklist::{BlockRule, Blocklist, Removed, rtbl};
 pub use context::Context;
 pub use core_components::Core;
-pub use database_timeout::unavailable;
+pub use database_timeout::{unavailable, within_timeout};
+pub use delay::add_delay;
 pub use directory::{Directory, Sessions};
 pub use extensions::Extensions;
 pub use feature::{Answer, Disco, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
-pub use held::Released;
 pub use hosts::Hosts;
 pub use inbox::{
     Delivery, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEvent, InboxPermit, Refused, Waiting,
@@ -153,7 +146,6 @@ pub use iq::UNGUESSABLE_RESOURCE;
 pub use message_events::{content_of, is_news};
 pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
 pub use message_store::read_stored;
-pub use missing_accounts::MissingAccounts;
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
@@ -169,7 +161,6 @@ pub use push::{Alert, must_see};
 pub use recipients::NewRecipients;
 pub use resync::{Holder, Resync, Stale};
 pub use sender_queues::SenderQueues;
-pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
 pub use session::{ClientInfo, ClientTls, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
@@ -177,6 +168,7 @@ pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, Sharing, SharingChange, SharingIndex, View};
 pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
+pub use solicited::is_solicited;
 pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
@@ -185,35 +177,29 @@ pub use trace::{
     FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSettings,
     Tracer,
 };
-pub use trust::{Sender, Trust, TrustPolicy};
+pub use trust::{Sender, Trust, TrustPolicy, inviters};
 pub use undeliverable::{
     ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
 pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
-pub use young::YoungLimits;
+
+/// The encoding of frames, for extensions that send or store values of their own.
+pub mod frame {
+    pub use crate::peers::frame::{bytes, decode, encode};
+}
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&limits::Limit] = &[
-    &remote_strangers::MESSAGES,
-    &remote_strangers::REQUESTS,
-    &remote_strangers::PRESENCE,
     &sender_queues::BEHIND_HOOKS,
     &published::AWAITING_HOOKS,
-    &senders::LOG_LINES,
     &admission::INBOX,
     &correspondents::REMEMBERED,
     &correspondents::UNWRITTEN,
-    &held::QUOTA,
-    &held::WRITES,
-    &missing_accounts::REMEMBERED,
     &trace::SHARES,
     &trace::UNWRITTEN,
     &sleep::BACKLOG,
     &sleep::KEPT,
     &sleep::UNWRITTEN,
-    &young::RECIPIENTS,
-    &young::ROOMS,
-    &young::UPLOADS,
 ];
 
 /// Size at which a list is cut if it goes to another server, in bytes. Some servers close the stream for a stanza of more
@@ -245,11 +231,7 @@ pub struct Router {
     recently_recorded: compliance::Recent,
     recorded_replays: compliance::Replays,
     hook_queues: published::HookQueues,
-    senders: senders::Senders,
     sleep: sleep::Sleep,
-    remote_strangers: remote_strangers::RemoteStrangers,
-    held_writes: limits::Budget<String>,
-    held_for_nobody: MissingAccounts<held::Usage>,
     new_correspondents: limits::Batcher<storage::Correspondent>,
     settings: Settings,
     /// Whether the message log could be read at the last attempt.
@@ -257,7 +239,8 @@ pub struct Router {
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
     resync: Arc<Resync>,
-    blocklist: blocklist::BlocklistState,
+    blocklist: Arc<dyn Blocklist>,
+    abuse_control: Arc<dyn AbuseControl>,
 }
 
 impl Router {
@@ -266,9 +249,7 @@ impl Router {
     pub fn new(core: Core, extensions: Extensions) -> Arc<Self> {
         let trace_search = Arc::new(TraceSearch::new(&core));
 
-        core.services.connect(Arc::new(senders::NodeRequests));
         core.services.connect(Arc::new(trace::NodeRequests));
-        core.services.connect(Arc::new(blocklist::BlocklistService));
         Arc::new(Self {
             storage: core.storage,
             hosts: core.hosts,
@@ -284,7 +265,8 @@ impl Router {
             sharing: core.sharing,
             settings: core.settings,
             trace_search,
-            blocklist: blocklist::BlocklistState::default(),
+            blocklist: extensions.blocklist,
+            abuse_control: extensions.abuse_control,
             features: Features::new(extensions.features),
             pipeline: Pipeline::new(extensions.stages),
             pending_requests: PendingRequests::default(),
@@ -292,11 +274,7 @@ impl Router {
             recently_recorded: compliance::Recent::default(),
             recorded_replays: compliance::Replays::default(),
             hook_queues: published::HookQueues::default(),
-            senders: senders::Senders::default(),
             sleep: sleep::Sleep::default(),
-            remote_strangers: remote_strangers::RemoteStrangers::default(),
-            held_writes: held::writes(),
-            held_for_nobody: MissingAccounts::default(),
             new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
             is_log_readable: AtomicBool::new(true),
         })

@@ -155,6 +155,17 @@ impl Router {
             delivery.log_id = Some(id);
         }
     }
+
+    /// Deletes a message that a session has locked, also from the archive, because its sender is blocked.
+    pub fn discard_message(&self, session: &Session, row: LogId) {
+        let storage = self.storage().clone();
+        self.cluster_state().spawn(async move {
+            if let Err(error) = storage.waiting().delete_messages(&[row]).await {
+                tracing::warn!(target: "router", %error, "could not delete a message of a blocked sender");
+            }
+        });
+        session.release_message(row);
+    }
 }
 
 /// Adds the stanza ID (XEP-0359), which is the number of the row. So the ID is the same however the message is

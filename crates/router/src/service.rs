@@ -268,7 +268,7 @@ impl fmt::Debug for Registration {
 impl Router {
     /// Hands a stanza to the service of its recipient's domain. Without a recipient it is for the sender's own account
     /// (RFC 6120 §10.3).
-    pub(crate) async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    pub async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         if !self.run_stages(Point::Dispatch, flow).await? {
             return Ok(());
         }

@@ -41,7 +41,7 @@ impl Router {
         self.trust_policy.set_trust(settings.trust);
         self.tracer.set_trace(settings.trace);
         self.blocklist()
-            .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
+            .set_configured(settings.blocked_domains.iter().map(ToString::to_string).collect());
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
 }
 
 /// Whether a message holds only events and results that the account requested from its sender.
-pub(crate) fn is_solicited(account: &Account, view: &StanzaView<'_>) -> bool {
+pub fn is_solicited(account: &Account, view: &StanzaView<'_>) -> bool {
     let Some(from) = view.author().filter(|from| from.is_bare()) else {
         return false;
     };

@@ -183,7 +183,7 @@ impl TrustPolicy {
     }
 
     /// The current settings.
-    pub(crate) fn settings(&self) -> Guard<Arc<TrustSettings>> {
+    pub fn settings(&self) -> Guard<Arc<TrustSettings>> {
         self.settings.load()
     }
 }
@@ -198,7 +198,7 @@ fn is_asked_for(stanza: &Stanza, from: &Jid) -> bool {
 }
 
 /// The people in whose name a room passes on an invitation or its refusal (XEP-0045 §7.8.2). An honest room names one.
-pub(crate) fn inviters(message: &Stanza) -> Vec<Jid> {
+pub fn inviters(message: &Stanza) -> Vec<Jid> {
     let mut inviters = Vec::new();
     for x in message.children.iter().filter(|child| child.is_in(ns::MUC_USER)) {
         let x = x.to_element();

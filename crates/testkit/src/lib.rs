@@ -27,3 +27,5 @@ pub mod uploads;
 pub mod wait;
 pub mod web_client;
 pub mod wire;
+
+pub use antispam::Antispam;

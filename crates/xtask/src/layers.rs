@@ -40,6 +40,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("s2s", Layer(4)),
     ("component", Layer(4)),
     ("proxy65", Layer(4)),
+    ("antispam", Layer(4)),
     ("muc", Layer(4)),
     ("pubsub", Layer(4)),
     ("backup", Layer(4)),

@@ -2,9 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use antispam::MissingAccounts;
 use limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
-use router::{Account, Context, MissingAccounts, Trust};
+use router::{Account, Context, Trust};
 
 use super::is_stranger;
 use crate::RosterSettings;

@@ -10,9 +10,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use antispam::MissingAccounts;
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StanzaError};
-use router::{Account, Context, MissingAccounts, Trust};
+use router::{Account, Context, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 
 use super::parts::{Demand, Part, STORED, holds_much, parts_of_stored};

@@ -2,8 +2,9 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use antispam::rtbl;
 use protocol::{Child, Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
-use router::{Context, RequestError, rtbl};
+use router::{Context, RequestError};
 use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
 use super::{ENTRIES, ENTRIES_MAX, INTERVAL, RETRY_TIME};

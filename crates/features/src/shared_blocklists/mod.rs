@@ -1,4 +1,4 @@
-//! Shared block lists (RTBL): keeps a copy of each list that the server follows. [`router::rtbl`] has their format.
+//! Shared block lists (RTBL): keeps a copy of each list that the server follows. [`antispam::rtbl`] has their format.
 //!
 //! One node subscribes to the lists and fetches them at intervals (`fetch`). Notifications of changes (XEP-0060 §7.1.2)
 //! arrive at any node, which stores them. All nodes read the copies from the database.
@@ -7,9 +7,10 @@ mod fetch;
 
 use std::time::Duration;
 
+use antispam::{Antispam, rtbl};
 use limits::{Bound, Limit, Unit};
 use protocol::{Element, Stanza, ns};
-use router::{Context, Feature, async_trait, rtbl};
+use router::{Context, Feature, async_trait};
 use storage::{JidHash, SharedListState, StorageError};
 
 pub use fetch::fetch_shared_blocklists;
@@ -54,7 +55,7 @@ impl Feature for SharedBlocklists {
         // Only the service of a list can change it.
         let list = change
             .get("node")
-            .and_then(|node| cx.blocklist().shared_list(from, node));
+            .and_then(|node| Antispam::of(cx.router()).blocklist.shared_list(from, node));
         let Some(list) = list else { return false };
         if let Err(error) = apply(cx, list, change).await {
             tracing::warn!(target: "features", %error, "could not change a shared block list; the next fetch will");

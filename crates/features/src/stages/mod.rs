@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use antispam::{Antispam, Quarantine, RemoteRates, Senders, ServerBlocklist, Strangers, YoungQuotas};
 use router::{
     Core, Extensions, Feature,
     Point::{ClientIq, Deliver, Dispatch, FromClient, FromServer, Message, Presence, Routed, Subscription, ToAccount},
@@ -13,16 +14,18 @@ use storage::{Host, Storage};
 
 /// Everything that the server plugs into its router. The filters of `features` run within the two filter stages.
 #[must_use]
-pub fn extensions(_core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
+pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
+    let antispam = Antispam::new(core);
+
     let stages = vec![
         // The self-test must leave no record, so it comes first.
         Stage::new(FromClient, builtin::isolate_self_test),
-        Stage::new(FromClient, Router::block_sent),
+        Stage::of(FromClient, &antispam.blocklist, ServerBlocklist::block_sent),
         Stage::new(FromClient, builtin::sender_filters),
-        Stage::new(FromClient, Router::limit_recipients),
+        Stage::of(FromClient, &antispam.young, YoungQuotas::limit_recipients),
         Stage::new(FromClient, builtin::apply_policy),
         // Before `remember_correspondent`, after which the recipient is no longer a stranger.
-        Stage::new(FromClient, Router::watch_sent),
+        Stage::of(FromClient, &antispam.strangers, Strangers::watch_sent),
         Stage::new(FromClient, builtin::remember_recipient),
         // Each copy starts again at the top.
         Stage::new(FromClient, builtin::expand_multicast),
@@ -33,27 +36,32 @@ pub fn extensions(_core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         // From remote servers and components.
         Stage::new(FromServer, builtin::apply_policy_unless_blocked),
         // Stanzas of any origin, before the recipient's domain selects a service.
-        Stage::new(Dispatch, Router::block_routed),
+        Stage::of(Dispatch, &antispam.blocklist, ServerBlocklist::block_routed),
         Stage::new(Dispatch, builtin::take_response),
         Stage::new(Dispatch, Router::archive_for_room),
         // For a local account: first all kinds of stanzas, then each kind.
-        Stage::new(ToAccount, Router::count_stranger),
-        Stage::new(ToAccount, Router::limit_rate),
+        Stage::of(ToAccount, &antispam.senders, Senders::count_stranger),
+        Stage::of(ToAccount, &antispam.remote_rates, RemoteRates::limit_rate),
         Stage::new(ToAccount, builtin::review_trace),
         Stage::new(ToAccount, builtin::recipient_filters),
-        Stage::new(Message, Router::screen_message),
+        Stage::of(Message, &antispam.strangers, Strangers::screen_message),
         Stage::new(Message, Router::archive_received),
         Stage::new(Message, Router::take_room_message),
-        Stage::new(Presence, Router::screen_presence),
-        Stage::new(Subscription, Router::screen_subscription),
+        Stage::of(Presence, &antispam.strangers, Strangers::screen_presence),
+        Stage::of(Subscription, &antispam.strangers, Strangers::screen_subscription),
         Stage::new(Subscription, Router::archive_received),
         Stage::new(ClientIq, Router::track_form),
         Stage::new(Deliver, Router::select_devices),
         // Back on the side of the sending client.
-        Stage::new(Routed, Router::release_for_contacts),
+        Stage::of(Routed, &antispam.quarantine, Quarantine::release_for_contacts),
     ];
 
-    Extensions { features, stages }
+    Extensions {
+        features,
+        stages,
+        blocklist: antispam.blocklist.clone(),
+        abuse_control: antispam,
+    }
 }
 
 /// Assembles a router with the server's [`extensions`].

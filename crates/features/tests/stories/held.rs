@@ -7,8 +7,9 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use antispam::{Antispam, Released};
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
-use router::{Account, Alert, Context, Feature, Flow, Ports, Released, Service, async_trait};
+use router::{Account, Alert, Context, Feature, Flow, Ports, Service, async_trait};
 use storage::{
     PushDevice, PushService,
     StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote},
@@ -62,7 +63,11 @@ async fn held(harness: &Harness) -> u64 {
 
 async fn release(harness: &Harness) -> Released {
     let account = harness.account(JULIET).await;
-    harness.router.release_held(&account, None).await.unwrap()
+    Antispam::of(&harness.router)
+        .quarantine
+        .release_held(&harness.router, &account, None)
+        .await
+        .unwrap()
 }
 
 /// Messages that a client has got: those of the server, and the others.
@@ -409,6 +414,6 @@ async fn young_accounts_leave_room_among_held_messages_and_nobody_is_named_for_a
     }
     writes(&harness, "paris@localhost").await;
     assert_eq!(held(&harness).await, 100 + 1);
-    let senders = harness.router.senders().await.senders;
+    let senders = Antispam::of(&harness.router).senders.list().await.senders;
     assert!(senders.iter().all(|sender| sender.excesses.is_empty()));
 }

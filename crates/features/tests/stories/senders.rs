@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use router::{SenderKind, Suspicion};
+use antispam::{Antispam, SenderKind, Suspicion};
 use testkit::{other_servers::OtherServers, test_router::Harness};
 
 fn chat(from: &str, to: &str) -> String {
@@ -16,9 +16,9 @@ async fn a_domain_is_counted_with_its_subdomains_and_contacts_are_not() {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let _juliet = harness.online("juliet@localhost/x").await;
-    let before = harness.router.senders().await.senders;
+    let before = Antispam::of(&harness.router).senders.list().await.senders;
     harness.arrives(&chat("romeo@localhost/x", "juliet@localhost")).await;
-    assert_eq!(harness.router.senders().await.senders, before);
+    assert_eq!(Antispam::of(&harness.router).senders.list().await.senders, before);
 
     for xml in [
         chat("a@spam.example", "juliet@localhost"),
@@ -29,7 +29,7 @@ async fn a_domain_is_counted_with_its_subdomains_and_contacts_are_not() {
     ] {
         harness.arrives(&xml).await;
     }
-    let counts = &harness.router.senders().await.senders[0];
+    let counts = &Antispam::of(&harness.router).senders.list().await.senders[0];
     assert_eq!(
         (counts.origin.as_str(), counts.kind),
         ("spam.example", SenderKind::Domain)
@@ -62,7 +62,7 @@ async fn those_who_flood_are_suspect_and_a_colleague_or_a_gateway_is_not() {
         let from = format!("u{number}@deep.example");
         harness.arrives(&chat(&from, "juliet@localhost")).await;
     }
-    let senders = harness.router.senders().await.senders;
+    let senders = Antispam::of(&harness.router).senders.list().await.senders;
     let suspicion = |origin: &str| senders.iter().find(|it| it.origin == origin).unwrap().suspicion();
     assert!(senders.iter().all(|it| it.origin != "gateway.localhost"));
     assert_eq!(suspicion("paris@localhost"), None);

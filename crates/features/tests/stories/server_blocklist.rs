@@ -4,8 +4,9 @@
 
 use std::{collections::VecDeque, task::Poll, time::Duration};
 
+use antispam::{Antispam, Removed};
 use protocol::{Condition, StanzaError};
-use router::{InboxEvent, Removed};
+use router::InboxEvent;
 use testkit::{
     other_servers::OtherServers,
     test_rooms::{RoomHarness, join},
@@ -20,14 +21,19 @@ const NURSE: &str = "nurse@verona.example";
 pub(crate) async fn put(harness: &Harness, address: &str, is_exempt: bool) -> Removed {
     let blocklist = harness.router.storage().blocklist();
     let version = blocklist.put(address, is_exempt, "", "test", 100).await.unwrap();
-    harness.router.refresh_blocklist_everywhere(version).await.unwrap().0
+    Antispam::of(&harness.router)
+        .blocklist
+        .refresh_everywhere(&harness.router, version)
+        .await
+        .unwrap()
+        .0
 }
 
 async fn block(harness: &Harness, address: &str) -> Removed {
     let mut removed = put(harness, address, false).await;
     assert!(
-        harness
-            .router
+        Antispam::of(&harness.router)
+            .blocklist
             .remove_blocked(&mut removed, Duration::MAX)
             .await
             .unwrap()
@@ -72,7 +78,7 @@ async fn the_most_specific_entry_decides_and_never_about_this_server() {
         put(&harness, address, is_exempt).await;
     }
     let blocklist = harness.router.blocklist();
-    blocklist.set_configured(["old.example".to_owned()]);
+    blocklist.set_configured(vec!["old.example".to_owned()]);
     for (address, expected) in [
         ("Seller@SPAM.example./phone", true),
         ("a.b.spam.example", true),
@@ -132,7 +138,11 @@ async fn nothing_of_a_blocked_address_reaches_an_account_or_a_service() {
     }
     harness.arrives(&chat("neighbour@spam.example")).await;
     assert!(rest(&mut juliet).contains("neighbour"));
-    harness.router.refresh_blocklist_everywhere(None).await.unwrap();
+    Antispam::of(&harness.router)
+        .blocklist
+        .refresh_everywhere(&harness.router, None)
+        .await
+        .unwrap();
     let entries = harness.router.storage().blocklist().list("", 1).await.unwrap();
     assert_eq!(entries[0].hits, 9);
 }
@@ -192,7 +202,11 @@ async fn a_block_removes_the_messages_and_requests_that_wait() {
         .remove("spam.example")
         .await
         .unwrap();
-    harness.router.refresh_blocklist().await.unwrap();
+    Antispam::of(&harness.router)
+        .blocklist
+        .refresh(&harness.router)
+        .await
+        .unwrap();
 
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;

@@ -4,9 +4,10 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
+use antispam::{Antispam, rtbl};
 use parking_lot::Mutex;
 use protocol::{Condition, Stanza, StanzaError, ns, stream::tree};
-use router::{Context, Flow, Service, async_trait, rtbl};
+use router::{Context, Flow, Service, async_trait};
 use storage::{SharedBlocklist, SharedListState};
 use testkit::test_router::{Client, Harness, jid};
 
@@ -31,7 +32,11 @@ async fn fetch(harness: &Harness, service: &str) -> SharedBlocklist {
 
 async fn is_blocked(harness: &Harness, address: &str) -> bool {
     harness.router.settled().await;
-    harness.router.refresh_blocklist().await.unwrap();
+    Antispam::of(&harness.router)
+        .blocklist
+        .refresh(&harness.router)
+        .await
+        .unwrap();
     harness.router.blocklist().blocks(&jid(address))
 }
 

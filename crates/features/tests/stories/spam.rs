@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
+use antispam::Antispam;
 use protocol::{Condition, Kind, PresenceType, StanzaError};
 use testkit::{
     other_servers::OtherServers,
@@ -110,7 +111,7 @@ async fn a_contact_and_a_new_colleague_get_through_while_any_number_of_domains_f
 
 /// The origins for which an excess is noted.
 async fn blamed(harness: &Harness) -> Vec<String> {
-    let senders = harness.router.senders().await.senders.into_iter();
+    let senders = Antispam::of(&harness.router).senders.list().await.senders.into_iter();
     let mut origins: Vec<_> = senders
         .filter(|it| !it.excesses.is_empty())
         .map(|it| it.origin)

@@ -7,6 +7,7 @@ use std::sync::{
     atomic::{AtomicI64, Ordering},
 };
 
+use antispam::Antispam;
 use features::Settings;
 use protocol::Stanza;
 use router::{GapCause, Router, TraceSettings};
@@ -39,8 +40,9 @@ async fn a_trace_says_why_a_message_was_stopped() {
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@verona.example'/></block>";
     juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
     let blocked = router.storage().blocklist().put("spam.example", false, "", "test", 9);
-    router
-        .refresh_blocklist_everywhere(blocked.await.unwrap())
+    Antispam::of(router)
+        .blocklist
+        .refresh_everywhere(router, blocked.await.unwrap())
         .await
         .unwrap();
     let nurse = harness.account("nurse@localhost").await.id;
@@ -73,7 +75,11 @@ async fn a_trace_says_why_a_message_was_stopped() {
         );
     }
     let nurse = harness.account("nurse@localhost").await;
-    router.release_held(&nurse, None).await.unwrap();
+    Antispam::of(router)
+        .quarantine
+        .release_held(router, &nurse, None)
+        .await
+        .unwrap();
     assert_eq!(
         ways(router, REMOTE, "nurse@localhost").await,
         ["from-server held released archived stored-offline no-push-service"]

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
+use antispam::Antispam;
 use arc_swap::ArcSwap;
 use c2s::Begin;
 use config::DataDir;
@@ -436,7 +437,8 @@ impl Startup<'_> {
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
         background.spawn_until_stopped(router::Resync::follow(xmpp.router.context()));
         background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
-        background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_blocklist());
+        let router = Arc::clone(&xmpp.router);
+        background.spawn_until_stopped(async move { Antispam::of(&router).blocklist.follow(&router).await });
         background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));
         let integrations = || Arc::clone(&xmpp.integrations);
         background.spawn(|stop| integrations().follow(stop));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ::cluster::Caches;
+use antispam::Antispam;
 use anyhow::Context;
 use auth::Authenticator;
 use features::{LiveSettings, RoomArchives};
@@ -114,8 +115,9 @@ impl Xmpp {
         router.refresh_sharing().await.context("the groups cannot be read")?;
         let configured = Arc::clone(&router);
         settings.apply(move |values| configured.configure(values.read()));
-        router
-            .refresh_blocklist()
+        Antispam::of(&router)
+            .blocklist
+            .refresh(&router)
             .await
             .context("the block list cannot be read")?;
         router.services().connect(Arc::new(rooms.clone()));

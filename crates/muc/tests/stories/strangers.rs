@@ -7,6 +7,7 @@ use protocol::{Condition, Kind, PresenceType, Stanza, StanzaError, ns};
 use router::INBOX_BYTES_MAX;
 use storage::RoomAffiliation;
 use testkit::{
+    Antispam,
     other_servers::OtherServers,
     refusals::response_error,
     test_rooms::{RoomHarness, join},
@@ -78,7 +79,12 @@ impl Scene {
 
     /// The origins for which an excess is noted.
     async fn blamed(&self) -> Vec<String> {
-        let senders = self.server.harness.router.senders().await.senders.into_iter();
+        let senders = Antispam::of(&self.server.harness.router)
+            .senders
+            .list()
+            .await
+            .senders
+            .into_iter();
         senders
             .filter(|it| !it.excesses.is_empty())
             .map(|it| it.origin)
@@ -513,8 +519,12 @@ async fn a_block_of_the_server_removes_occupants_and_what_they_have_written() {
     }
     scene.wicca.skips();
     let router = &scene.server.harness.router;
-    router.blocklist().set_configured([DOMAINS[0].to_owned()]);
-    router.refresh_blocklist().await.expect("the database answers");
+    router.blocklist().set_configured(vec![DOMAINS[0].to_owned()]);
+    Antispam::of(router)
+        .blocklist
+        .refresh(router)
+        .await
+        .expect("the database answers");
     router.settled().await;
     let seen: Vec<String> = received(&mut scene.wicca).iter().map(Stanza::to_xml).collect();
     let [kick, retraction] = seen.as_slice() else {

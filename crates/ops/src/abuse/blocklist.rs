@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use antispam::{Antispam, BlockRule, Removed};
 use limits::{Bound, Limit, Unit};
 use protocol::{Jid, jid::registrable_domain};
-use router::{BlockRule, Removed};
 
 use crate::{operation::prelude::*, properties::change_list};
 
@@ -235,7 +235,12 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
         };
     }
     let is_finished = match &cx.router {
-        Some(router) => router.remove_blocked(&mut removed, REMOVAL_TIMEOUT).await?,
+        Some(router) => {
+            Antispam::of(router)
+                .blocklist
+                .remove_blocked(&mut removed, REMOVAL_TIMEOUT)
+                .await?
+        }
         None => false,
     };
     let jid = jids.iter().map(Jid::as_str).collect::<Vec<_>>().join(", ");
@@ -419,8 +424,8 @@ impl Operation for CheckBlocklist {
             .parse::<Jid>()
             .map_err(|_| no_address(&self.address))?;
         let router = cx.router.as_ref().ok_or(OpsError::NoServer)?;
-        router.refresh_blocklist().await?;
-        let rule = router.blocklist().rule(&jid);
+        Antispam::of(router).blocklist.refresh(router).await?;
+        let rule = Antispam::of(router).blocklist.rule(&jid);
         let is_blocked = rule.as_ref().is_some_and(BlockRule::is_block);
         let (entry, list) = match rule {
             Some(BlockRule::Entry(entry) | BlockRule::Exemption(entry)) => (Some(entry), None),
@@ -500,10 +505,13 @@ async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
     }
 }
 
-/// Makes all nodes apply the list: [`router::Router::refresh_blocklist_everywhere`].
+/// Makes all nodes apply the list: `ServerBlocklist::refresh_everywhere`.
 pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Removed, bool), OpsError> {
     match &cx.router {
-        Some(router) => Ok(router.refresh_blocklist_everywhere(version).await?),
+        Some(router) => Ok(Antispam::of(router)
+            .blocklist
+            .refresh_everywhere(router, version)
+            .await?),
         None => Ok((Removed::default(), true)),
     }
 }

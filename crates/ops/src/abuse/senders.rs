@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use antispam::{SenderCounts, SenderKind, Suspicion};
 use protocol::{Jid, jid::registrable_domain};
-use router::{SenderCounts, SenderKind, Suspicion};
 
 use crate::{Role, Services, logins::Finding, lookup::find_account, operation::prelude::*};
 

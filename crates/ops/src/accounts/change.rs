@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use antispam::Removed;
 use auth::PasswordError;
-use router::Removed;
 
 use super::{account_change, registrations::end_waiting};
 use crate::{

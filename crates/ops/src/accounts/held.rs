@@ -390,7 +390,7 @@ impl<'a> Held<'a> {
     pub async fn release(&self, sender: Option<&str>) -> Result<ReleasedMessages, OpsError> {
         let peer = self.peer(sender).await?;
         let released = self.services.sessions.release_held(&self.jid, self.id, peer.as_deref());
-        let router::Released { delivered, kept } = released.await?;
+        let antispam::Released { delivered, kept } = released.await?;
         Ok(ReleasedMessages { delivered, kept })
     }
 

@@ -2,8 +2,9 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use antispam::{Antispam, Released, Removed, SenderList};
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{FoundTraces, Released, Removed, RequestError, Router, SenderList, Share, TraceQuery};
+use router::{FoundTraces, RequestError, Router, Share, TraceQuery};
 use storage::{AccountId, Clock, HostId, SystemClock};
 use text::Text;
 
@@ -78,7 +79,7 @@ pub trait SessionControl: Send + Sync {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
-    /// Removes what an account has left waiting for others: [`Router::remove_sent_by`].
+    /// Removes what an account has left waiting for others: `ServerBlocklist::remove_sent_by`.
     fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
@@ -164,7 +165,12 @@ impl SessionControl for NoSessions {
 
 impl SessionControl for LocalSessions {
     fn remove_sent_by<'a>(&'a self, sender: &'a Jid, removed: &'a mut Removed) -> Change<'a, bool> {
-        Box::pin(async move { Ok(self.0.remove_sent_by(sender, removed, REMOVAL_TIMEOUT).await?) })
+        Box::pin(async move {
+            Ok(Antispam::of(&self.0)
+                .blocklist
+                .remove_sent_by(sender, removed, REMOVAL_TIMEOUT)
+                .await?)
+        })
     }
 
     fn list(&self) -> Vec<SessionInfo> {
@@ -292,7 +298,12 @@ impl SessionControl for LocalSessions {
 
     fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
         let account = self.0.accounts().get_or_insert(id, account);
-        Box::pin(async move { Ok(self.0.release_held(&account, peer).await?) })
+        Box::pin(async move {
+            Ok(Antispam::of(&self.0)
+                .quarantine
+                .release_held(&self.0, &account, peer)
+                .await?)
+        })
     }
 
     fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> Change<'a, FoundTraces> {
@@ -300,7 +311,7 @@ impl SessionControl for LocalSessions {
     }
 
     fn senders(&self) -> Change<'_, SenderList> {
-        Box::pin(async { Ok(self.0.senders().await) })
+        Box::pin(async { Ok(Antispam::of(&self.0).senders.list().await) })
     }
 
     fn is_blocked(&self, jid: &Jid) -> bool {

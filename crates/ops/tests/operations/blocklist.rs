@@ -457,7 +457,7 @@ async fn the_check_names_the_shared_list_that_blocks_an_address() {
     let stored = harness.router.storage().blocklist();
     let list = stored.shared_lists().await.unwrap().remove(0);
     assert_eq!(list.host, "localhost");
-    let entry = router::rtbl::hash("spam.example");
+    let entry = antispam::rtbl::hash("spam.example");
     stored.change_shared(list.id, &[], &[entry], 9).await.unwrap();
     let check = fixture
         .call(

@@ -91,7 +91,7 @@ impl SessionControl for FakeSessions {
         session.status = Some(format!("{} is here", session.jid));
     }
 
-    fn senders(&self) -> Change<'_, router::SenderList> {
+    fn senders(&self) -> Change<'_, antispam::SenderList> {
         Box::pin(std::future::ready(Ok(Default::default())))
     }
 

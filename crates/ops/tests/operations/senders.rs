@@ -1,5 +1,6 @@
 //! Senders that flood: warnings about them, and what local ones leave.
 
+use antispam::Antispam;
 use std::time::Duration;
 use testkit_ops::Parts;
 
@@ -20,7 +21,7 @@ async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_block
     let fixture = services(&harness, true);
     for (domain, times) in [("a.example", 70), ("b.example", 60), ("honest.example", 5)] {
         for number in 0..times {
-            router.note_excess(&jid(&format!("x@s{number}.{domain}")), router::LIMITS[0]);
+            router.note_excess(&jid(&format!("x@s{number}.{domain}")), antispam::LIMITS[0]);
         }
     }
     let warnings = async || -> Vec<String> {
@@ -29,7 +30,7 @@ async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_block
     };
     let expected = ["a.example keeps hitting limits", "b.example keeps hitting limits"];
     assert_eq!(warnings().await, expected);
-    router.blocklist().set_configured(["a.example".to_owned()]);
+    router.blocklist().set_configured(vec!["a.example".to_owned()]);
     assert_eq!(warnings().await, expected[1..]);
 
     let list = fixture.call(&reader(), ListSenders {}).await.unwrap();
@@ -128,8 +129,10 @@ async fn the_messages_of_a_deleted_spammer_can_be_removed() {
 
 #[tokio::test]
 async fn a_removal_that_takes_too_long_goes_on_after_the_answer() {
-    let (harness, eve, mut removed) = (flooded().await, jid(EVE), router::Removed::default());
-    let removal = harness.router.remove_sent_by(&eve, &mut removed, Duration::ZERO);
+    let (harness, eve, mut removed) = (flooded().await, jid(EVE), antispam::Removed::default());
+    let removal = Antispam::of(&harness.router)
+        .blocklist
+        .remove_sent_by(&eve, &mut removed, Duration::ZERO);
     assert!(!removal.await.unwrap());
     while waiting_for_juliet(&harness).await > 1 {
         tokio::time::sleep(Duration::from_millis(10)).await;

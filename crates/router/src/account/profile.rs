@@ -97,7 +97,7 @@ impl Profile {
     }
 
     /// The user's policy for the messages of strangers; `None` if that of the host applies.
-    pub(crate) fn strangers(&self) -> Option<StrangerPolicy> {
+    pub fn strangers(&self) -> Option<StrangerPolicy> {
         self.strangers.load().as_deref().copied()
     }
 
@@ -168,7 +168,7 @@ impl Contacts {
     }
 
     /// Whether the subscription in the roster lets the account see the presence of `bare`.
-    pub(crate) fn sees(&self, bare: &str) -> bool {
+    pub fn sees(&self, bare: &str) -> bool {
         self.get(bare)
             .is_some_and(|item| matches!(item.subscription, Subscription::To | Subscription::Both))
     }

@@ -99,7 +99,8 @@ impl ClusterState {
         })
     }
 
-    pub(crate) fn peers(&self) -> Arc<dyn Peers> {
+    /// The current cluster membership.
+    pub fn peers(&self) -> Arc<dyn Peers> {
         Arc::clone(&self.peers.load())
     }
 
@@ -159,7 +160,7 @@ impl ClusterState {
     }
 
     /// Nodes with sessions of the account, without duplicates.
-    pub(crate) fn nodes_of(&self, account: &Jid) -> Vec<u64> {
+    pub fn nodes_of(&self, account: &Jid) -> Vec<u64> {
         let mut nodes: Vec<u64> = self
             .remote_sessions
             .of(account.bare_str())

@@ -71,7 +71,7 @@ impl Forwarder {
     }
 
     /// Sends a stanza that is not in the log to one session, even if the session has just moved to another node.
-    pub(crate) fn send_to_session(&self, session: &Session, stanza: Stanza) {
+    pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
         let Err(refused) = session.inbox.push(Delivery::new(stanza)) else {
             return;
         };

@@ -226,14 +226,14 @@ impl From<Policy> for ConflictPolicy {
 }
 
 /// Encodes a frame, request or answer.
-pub(crate) fn encode(value: &impl Serialize) -> Bytes {
+pub fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value)
         .expect("writing to a vector cannot fail")
         .into()
 }
 
 /// Decodes a frame, request or answer. Returns `None` if this version does not know it, which is counted and logged.
-pub(crate) fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
+pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
     postcard::from_bytes(bytes)
         .inspect_err(|error| {
             monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
@@ -246,7 +246,7 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Opti
 }
 
 /// Encodes a stanza for a frame.
-pub(crate) fn bytes(stanza: &Stanza) -> Vec<u8> {
+pub fn bytes(stanza: &Stanza) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(stanza.size());
     stanza.write(&mut bytes);
     bytes

@@ -245,7 +245,7 @@ impl Tracer {
     }
 
     /// Records a step of a stanza that is being routed.
-    pub(crate) fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
+    pub fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
         self.trace_step(flow.trace.unwrap_or_else(|| self.trace_of(&flow.stanza)), step, "");
     }
 

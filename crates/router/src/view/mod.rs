@@ -152,12 +152,12 @@ impl<'a> StanzaView<'a> {
     }
 
     /// The stanza's PubSub events (XEP-0060 §7.1.2) and MAM results (XEP-0313 §4.2). Anybody can forge them.
-    pub(crate) fn wrappers(&self) -> impl Iterator<Item = &'a Child> + use<'a> {
+    pub fn wrappers(&self) -> impl Iterator<Item = &'a Child> + use<'a> {
         self.stanza.children.iter().filter(|child| is_wrapper(child))
     }
 
     /// Whether the stanza has [wrappers](Self::wrappers), and no content outside them.
-    pub(crate) fn is_notification(&self) -> bool {
+    pub fn is_notification(&self) -> bool {
         let mut others = self.stanza.children.iter().filter(|child| !is_wrapper(child));
         self.wrappers().next().is_some() && others.all(|child| content_of(child) == Content::Empty)
     }
@@ -166,7 +166,7 @@ impl<'a> StanzaView<'a> {
 impl TrustPolicy {
     /// Views a stanza on its way to an account, with the [author](Self::author) that the recipient can see. An occupant
     /// stays a nickname, because a recipient's own settings must not become a way to unmask them.
-    pub(crate) fn view<'a>(&self, stanza: &'a Stanza) -> StanzaView<'a> {
+    pub fn view<'a>(&self, stanza: &'a Stanza) -> StanzaView<'a> {
         StanzaView {
             author: self.author(stanza),
             ..StanzaView::new(stanza)
@@ -174,7 +174,7 @@ impl TrustPolicy {
     }
 
     /// Whether this server composed the message, as opposed to passing on one from a user or another server.
-    pub(crate) fn is_generated(&self, flow: &Flow<'_>) -> bool {
+    pub fn is_generated(&self, flow: &Flow<'_>) -> bool {
         let is_ours = |from: &Jid| from.is_bare() && (self.hosts.contains(from.domain()) || self.is_relay(from));
         // Subscription stanzas from local users also come from a bare JID, without a sending session.
         let is_message = matches!(flow.stanza.kind, Kind::Message(_));

@@ -76,7 +76,7 @@ impl TestServer {
     /// Puts these domains, and no others, on the block list.
     pub(crate) fn block(&self, domains: &[&str]) {
         let domains = domains.iter().map(ToString::to_string);
-        self.harness.router.blocklist().set_configured(domains);
+        self.harness.router.blocklist().set_configured(domains.collect());
     }
 
     async fn start(

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use antispam::Antispam;
 use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness};
 
 const SELLER: &str = "seller@spam.example";
@@ -30,10 +31,18 @@ async fn a_block_on_one_node_holds_and_cleans_up_on_the_others() {
         .blocklist()
         .put("spam.example", false, "", "test", 9)
         .await;
-    let (mut removed, is_everywhere) = router.refresh_blocklist_everywhere(version.unwrap()).await.unwrap();
+    let (mut removed, is_everywhere) = Antispam::of(router)
+        .blocklist
+        .refresh_everywhere(router, version.unwrap())
+        .await
+        .unwrap();
     let message = format!("<message type='chat' from='{SELLER}' to='juliet@localhost'><body>Buy</body></message>");
     cluster.harness(3).arrives(&message).await;
-    router.remove_blocked(&mut removed, Duration::MAX).await.unwrap();
+    Antispam::of(router)
+        .blocklist
+        .remove_blocked(&mut removed, Duration::MAX)
+        .await
+        .unwrap();
     cluster.settle().await;
     assert_eq!((is_everywhere, removed.presences, removed.requests), (true, 1, 1));
     juliet.receives(&format!(

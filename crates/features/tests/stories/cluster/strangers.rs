@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
+use antispam::{Antispam, Suspicion};
 use protocol::{Kind, MessageType};
-use router::Suspicion;
 use storage::StrangerPolicy;
 use testkit::{
     other_servers::OtherServers,
@@ -29,10 +29,10 @@ async fn counts_are_summed_over_all_nodes() {
     for harness in cluster.harnesses() {
         harness.arrives(&chat("a@spam.example")).await;
         for _ in 0..20 {
-            harness.router.note_excess(&jid("a@spam.example"), router::LIMITS[0]);
+            harness.router.note_excess(&jid("a@spam.example"), antispam::LIMITS[0]);
         }
     }
-    let list = cluster.harness(2).router.senders().await;
+    let list = Antispam::of(&cluster.harness(2).router).senders.list().await;
     let counts = &list.senders[0];
     assert_eq!((list.is_complete, counts.messages, counts.strangers()), (true, 3, 1));
     assert_eq!(counts.suspicion(), Some(Suspicion::Excesses));

@@ -7,13 +7,11 @@ use std::{
 };
 
 use protocol::{Jid, PresenceType, Stanza};
-use storage::{LogId, Removal, Storage, StorageError};
+use router::{Account, Accounts, Blocklist as _, Router, Session, removed_from_room};
+use storage::{Removal, Storage, StorageError};
 
 use super::{Rules, changes::NAME};
-use crate::{Account, Context, Router, Session, admission::removed_from_room};
-
-/// Time after a block in which messages that were on their way are still stored, in microseconds.
-const LATE_MICROS: i64 = 5_000_000;
+use crate::ServerBlocklist;
 
 /// Numbers of things that a block has removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,17 +30,17 @@ pub struct Removed {
     pub presences: u64,
 }
 
-impl Router {
+impl ServerBlocklist {
     /// Removes the stored messages, contact requests and subscriptions of all blocked JIDs, for all accounts. Adds their
     /// numbers to `removed`. Returns false if `limit` was over before the end.
     ///
     /// # Errors
     /// If the database does not answer.
     pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
-        let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocklist().blocks(&sender));
+        let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocks(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
         removed
-            .sweep(self.storage(), removal(&is_blocked, &roster_changed), limit)
+            .sweep(&self.storage, removal(&is_blocked, &roster_changed), limit)
             .await
     }
 
@@ -52,19 +50,22 @@ impl Router {
     /// # Errors
     /// If the database does not answer.
     pub async fn remove_sent_by(
-        self: &Arc<Self>,
+        &self,
         sender: &Jid,
         removed: &mut Removed,
         limit: Duration,
     ) -> Result<bool, StorageError> {
-        let cx = self.context();
-        cx.announce_removal(cx.nodes());
-        let (router, sender) = (Arc::clone(self), sender.clone());
-        let is_finished = removed.sweep_sender(self.storage(), Some(self), &sender, limit).await?;
+        self.announce_removal(self.cluster_state.peers().nodes());
+        let is_finished = removed
+            .sweep_sender(&self.storage, Some(self.accounts.as_ref()), sender, limit)
+            .await?;
         if !is_finished {
+            let storage = self.storage.clone();
+            let accounts = self.accounts.clone();
+            let sender = sender.clone();
             tokio::spawn(async move {
                 let mut rest = Removed::default();
-                let sweep = rest.sweep_sender(router.storage(), Some(&router), &sender, Duration::MAX);
+                let sweep = rest.sweep_sender(&storage, Some(accounts.as_ref()), &sender, Duration::MAX);
                 if let Err(error) = sweep.await {
                     tracing::warn!(target: "router", %error, %sender, "could not remove all that an account has sent");
                 }
@@ -77,39 +78,23 @@ impl Router {
     /// something. The list that a server reads at its start counts as a change.
     #[must_use]
     pub fn take_blocklist_change(&self) -> bool {
-        self.blocklist.needs_clean_up.swap(false, Ordering::AcqRel)
-    }
-
-    /// Deletes a message that a session has locked, also from the archive, because its sender is blocked.
-    pub fn discard_message(&self, session: &Session, row: LogId) {
-        let storage = self.storage().clone();
-        self.cluster_state().spawn(async move {
-            if let Err(error) = storage.waiting().delete_messages(&[row]).await {
-                tracing::warn!(target: "router", %error, "could not delete a message of a blocked sender");
-            }
-        });
-        session.release_message(row);
-    }
-
-    /// Whether a block may have removed this message from the log. A slow session then continues without it.
-    pub(crate) fn may_be_removed(&self, row: LogId) -> bool {
-        row.timestamp() <= self.blocklist.blocked_at.load(Ordering::Acquire) + LATE_MICROS
+        self.needs_clean_up.swap(false, Ordering::AcqRel)
     }
 
     /// Notes that the messages that are stored so far may be removed.
     pub(super) fn note_block(&self) {
-        let now = self.storage().log().next_id().timestamp();
-        self.blocklist.blocked_at.fetch_max(now, Ordering::AcqRel);
+        let now = self.storage.log().next_id().timestamp();
+        self.blocked_at.fetch_max(now, Ordering::AcqRel);
     }
 
     /// Removes the occupants and the presence of JIDs that the rules `before` did not block, on this node.
-    pub(super) async fn remove_live(self: &Arc<Self>, before: &Rules) -> Removed {
-        let (cx, mut removed) = (self.context(), Removed::default());
-        for feature in self.features().iter() {
+    pub(super) async fn remove_live(&self, router: &Arc<Router>, before: &Rules) -> Removed {
+        let (cx, mut removed) = (router.context(), Removed::default());
+        for feature in router.features().iter() {
             removed.occupants += feature.blocklist_grown(&cx).await;
         }
-        let is_new = |jid: &Jid| self.blocklist().blocks(jid) && !before.blocks(jid.bare_str());
-        for session in self.directory().all() {
+        let is_new = |jid: &Jid| self.blocks(jid) && !before.blocks(jid.bare_str());
+        for session in self.directory.all() {
             for presence in unavailable_for(&session, is_new) {
                 self.forwarder
                     .send_to_session(&session, presence.to(session.jid.clone()));
@@ -120,9 +105,7 @@ impl Router {
         }
         removed
     }
-}
 
-impl Context {
     /// Removes the undelivered messages, held messages and contact requests that wait for an account and come from
     /// senders that it has blocked.
     ///
@@ -134,31 +117,26 @@ impl Context {
         is_blocked: &(dyn Fn(&Jid) -> bool + Sync),
     ) -> Result<Removed, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
-        let roster_changed = |account: &str| self.router.accounts.reload_profile(account);
+        let roster_changed = |account: &str| self.accounts.reload_profile(account);
         let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
-        self.announce_removal(self.router.cluster_state().nodes_of(&account.jid));
-        self.storage().waiting().remove_for(account.id, &mut removal).await?;
+        self.announce_removal(self.cluster_state.nodes_of(&account.jid));
+        self.storage.waiting().remove_for(account.id, &mut removal).await?;
         removed.add(&removal);
         Ok(removed)
     }
 
-    /// Deletes a message that a session has locked: [`Router::discard_message`].
-    pub fn discard_message(&self, session: &Session, row: LogId) {
-        self.router.discard_message(session, row);
-    }
-
     /// Tells this node, and these others, that stored messages are about to be removed.
     fn announce_removal(&self, nodes: impl IntoIterator<Item = u64>) {
-        self.router.note_block();
+        self.note_block();
         for node in nodes {
             // A node that misses this closes a slow session, whose client then logs in again.
-            let _ = self.send_to_service(node, NAME, &[]);
+            let _ = self.forwarder.send_to_service(node, NAME, &[]);
         }
     }
 }
 
 impl Removed {
-    /// Removes what one bare JID has left for all accounts, and adds the numbers. `router` is that of the running
+    /// Removes what one bare JID has left for all accounts, and adds the numbers. `accounts` are those of the running
     /// server, if there is one. Returns false if `limit` was over before the end.
     ///
     /// # Errors
@@ -166,12 +144,12 @@ impl Removed {
     pub async fn sweep_sender(
         &mut self,
         storage: &Storage,
-        router: Option<&Router>,
+        accounts: Option<&Accounts>,
         sender: &Jid,
         limit: Duration,
     ) -> Result<bool, StorageError> {
         let is_sender = |peer: &str| peer.split('/').next() == Some(sender.as_str());
-        let roster_changed = |account: &str| router.iter().for_each(|router| router.accounts.reload_profile(account));
+        let roster_changed = |account: &str| accounts.iter().for_each(|accounts| accounts.reload_profile(account));
         self.sweep(storage, removal(&is_sender, &roster_changed), limit).await
     }
 

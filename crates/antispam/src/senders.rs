@@ -1,6 +1,6 @@
 //! Counts of senders that write to strangers or hit limits. The operator must learn who they are.
 //!
-//! Each node counts in memory, by [origin](crate::TrustPolicy::origin). Stanzas between contacts are not counted.
+//! Each node counts in memory, by [origin](TrustPolicy::origin). Stanzas between contacts are not counted.
 
 mod counts;
 mod table;
@@ -16,11 +16,12 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
-
-use crate::{
-    Account, ContentBarrier, Context, Flow, Router, Service, StanzaView, Trust, Verdict, peers::frame,
-    solicited::is_solicited,
+use router::{
+    Account, ClusterState, ContentBarrier, Context, Core, Flow, Forwarder, Hosts, Router, Service, StanzaView, Trust,
+    TrustPolicy, Verdict, frame, is_solicited,
 };
+
+use crate::Antispam;
 pub use counts::{SenderCounts, SenderKind, Suspicion};
 use table::Table;
 
@@ -41,12 +42,6 @@ const LISTED_MAX: usize = 300;
 /// Timeout for the counts of another node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Senders by their [origin](crate::TrustPolicy::origin).
-pub(crate) struct Senders {
-    table: Table,
-    logged: KeyedRate<String>,
-}
-
 /// Counts of the last 30 to 60 minutes, summed over all nodes.
 #[derive(Debug, Clone, Default)]
 pub struct SenderList {
@@ -59,22 +54,34 @@ pub struct SenderList {
 /// Answers other nodes with the counts of this one. It has no domain.
 pub(crate) struct NodeRequests;
 
-impl Default for Senders {
-    fn default() -> Self {
+/// Per-origin statistics of senders that write to strangers or hit limits.
+pub struct Senders {
+    hosts: Arc<Hosts>,
+    cluster_state: Arc<ClusterState>,
+    trust_policy: Arc<TrustPolicy>,
+    forwarder: Arc<Forwarder>,
+    table: Table,
+    logged: KeyedRate<String>,
+}
+
+impl Senders {
+    pub(crate) fn new(core: &Core) -> Self {
         Self {
+            hosts: core.hosts.clone(),
+            cluster_state: core.cluster_state.clone(),
+            trust_policy: core.trust_policy.clone(),
+            forwarder: core.forwarder.clone(),
             table: Table::new(Instant::now()),
             logged: KeyedRate::new(&LOG_LINES),
         }
     }
-}
 
-impl Router {
     /// Notes that a sender has hit a limit. Many of these cause a warning, so do not call it for ordinary waits.
     /// Nor call it for a total that senders share: whoever is refused there need not have filled it.
-    pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
+    pub(crate) fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.count(sender, |counts| counts.add_excess(limit.name));
         let origin = self.trust_policy.origin(sender);
-        let logged = &self.senders.logged;
+        let logged = &self.logged;
         if logged.try_spend(origin, LOG_RATE, Instant::now(), 1).is_ok() {
             tracing::warn!(target: "router", origin, limit = limit.name, "a sender has hit a limit");
         }
@@ -93,7 +100,7 @@ impl Router {
     }
 
     /// Stage: counts a stanza from a stranger. IQs count only if their recipient exists.
-    pub fn count_stranger<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn count_stranger<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.recipient.is_some() || !matches!(flow.stanza.kind, Kind::Iq(_)) {
             self.count_received(flow, flow.recipient.as_deref());
         }
@@ -126,12 +133,12 @@ impl Router {
 
     fn count(&self, sender: &Jid, add: impl FnOnce(&mut SenderCounts)) {
         let kind = match self.trust_policy.trust_of_server(sender) {
-            Trust::RemoteStranger if self.hosts().contains(sender.domain()) => SenderKind::Guests,
+            Trust::RemoteStranger if self.hosts.contains(sender.domain()) => SenderKind::Guests,
             Trust::RemoteStranger => SenderKind::Domain,
             Trust::LocalStranger => SenderKind::Account,
             Trust::Trusted | Trust::Contact => SenderKind::Trusted,
         };
-        let table = &self.senders.table;
+        let table = &self.table;
         table.change(self.trust_policy.origin(sender), kind, Instant::now(), |counts| {
             counts.vote(sender);
             add(counts);
@@ -139,7 +146,7 @@ impl Router {
     }
 
     /// Lists the senders that write to strangers or hit limits, on all nodes.
-    pub async fn senders(self: &Arc<Self>) -> SenderList {
+    pub async fn list(&self) -> SenderList {
         let ask = |node: u64| async move {
             let answer = self
                 .forwarder
@@ -148,7 +155,7 @@ impl Router {
                 .ok()?;
             frame::decode::<Vec<SenderCounts>>(node, &answer)
         };
-        let answers = join_all(self.context().nodes().into_iter().map(ask)).await;
+        let answers = join_all(self.cluster_state.peers().nodes().into_iter().map(ask)).await;
         let is_complete = answers.iter().all(Option::is_some);
         let mut sums: HashMap<String, SenderCounts> = HashMap::new();
         for counts in answers.into_iter().flatten().flatten().chain(self.own_senders()) {
@@ -162,7 +169,7 @@ impl Router {
     }
 
     fn own_senders(&self) -> Vec<SenderCounts> {
-        worst(self.senders.table.list(Instant::now()))
+        worst(self.table.list(Instant::now()))
     }
 }
 
@@ -170,13 +177,6 @@ fn worst(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
     senders.sort_by_cached_key(|counts| (std::cmp::Reverse(counts.weight()), counts.origin.clone()));
     senders.truncate(LISTED_MAX);
     senders
-}
-
-impl Context {
-    /// Notes that a sender has hit a limit: [`Router::note_excess`].
-    pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
-        self.router.note_excess(sender, limit);
-    }
 }
 
 #[async_trait]
@@ -190,6 +190,6 @@ impl Service for NodeRequests {
     }
 
     async fn node_request(&self, cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
-        Some(frame::encode(&cx.router.own_senders()))
+        Some(frame::encode(&Antispam::of(cx.router()).senders.own_senders()))
     }
 }

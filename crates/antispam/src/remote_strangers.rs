@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
+use router::{
+    Account, ContentBarrier, Core, Flow, Router, Services, StanzaView, Tracer, Trust, TrustPolicy, Verdict,
+    is_solicited, over_quota, should_store,
+};
 use tokio::time::Instant;
 
-use crate::{
-    Account, ContentBarrier, Flow, Router, StanzaView, Trust, Verdict, over_quota, should_store,
-    solicited::is_solicited,
-};
+use crate::Senders;
 
 /// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
@@ -105,9 +106,28 @@ impl RemoteStrangers {
     }
 }
 
-impl Router {
+/// Rate-limits remote strangers.
+pub struct RemoteRates {
+    services: Arc<Services>,
+    trust_policy: Arc<TrustPolicy>,
+    tracer: Arc<Tracer>,
+    senders: Arc<Senders>,
+    rates: RemoteStrangers,
+}
+
+impl RemoteRates {
+    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
+        Self {
+            services: core.services.clone(),
+            trust_policy: core.trust_policy.clone(),
+            tracer: core.tracer.clone(),
+            senders: senders.clone(),
+            rates: RemoteStrangers::default(),
+        }
+    }
+
     /// Stage: rate-limits stanzas from remote strangers.
-    pub fn limit_rate<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn limit_rate<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.admit_remote_stranger(flow, flow.recipient.as_deref()).into()
     }
 
@@ -118,7 +138,7 @@ impl Router {
     /// `resource-constraint` if the sender has reached a limit.
     fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
         let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
-        let is_remote = |sender: &&Jid| is_new && !self.services().is_local(sender.domain());
+        let is_remote = |sender: &&Jid| is_new && !self.services.is_local(sender.domain());
         let relayed_for = self.relayed_for(flow, account).filter(is_remote);
         let Some(sender) = relayed_for.or(flow.stanza.from.as_ref().filter(is_remote)) else {
             return Ok(true);
@@ -130,7 +150,7 @@ impl Router {
         if trust != Trust::RemoteStranger {
             return Ok(true);
         }
-        let (rates, now) = (&self.remote_strangers, Instant::now().into_std());
+        let (rates, now) = (&self.rates, Instant::now().into_std());
         let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
         let view = StanzaView::new(&flow.stanza);
         let (limit, admitted) = match flow.stanza.kind {
@@ -142,7 +162,7 @@ impl Router {
             Kind::Presence(PresenceType::Available | PresenceType::Unavailable | PresenceType::Error) => {
                 let is_admitted = admit(&rates.presence);
                 if !is_admitted {
-                    self.note_excess(sender, &PRESENCE);
+                    self.senders.note_excess(sender, &PRESENCE);
                 }
                 return Ok(is_admitted);
             }
@@ -153,8 +173,8 @@ impl Router {
             _ => (&REQUESTS, admit(&rates.requests).then_some(()).ok_or(DOMAIN_AT_LIMIT)),
         };
         let Err(text) = admitted else { return Ok(true) };
-        self.note_excess(sender, limit);
-        self.tracer.trace_flow(flow, crate::Step::RateExceeded);
+        self.senders.note_excess(sender, limit);
+        self.tracer.trace_flow(flow, router::Step::RateExceeded);
         // A room reports only this error to the author.
         if relayed_for.is_some() {
             return Err(over_quota());

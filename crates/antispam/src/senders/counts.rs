@@ -29,7 +29,7 @@ pub enum SenderKind {
     Account,
     /// All guests of a host.
     Guests,
-    /// A service, component or other [trusted](crate::Trust::Trusted) sender of this server.
+    /// A service, component or other [trusted](router::Trust::Trusted) sender of this server.
     Trusted,
 }
 
@@ -44,7 +44,7 @@ pub enum Suspicion {
     Excesses,
 }
 
-/// Counts of one [origin](crate::TrustPolicy::origin).
+/// Counts of one [origin](router::TrustPolicy::origin).
 ///
 /// Sent between nodes: never change the fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

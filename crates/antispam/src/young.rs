@@ -3,19 +3,17 @@
 //! An account is young for some days after its user has registered it. A guest has a new JID at each login, so the guests
 //! of one IP address count together. The database does the counting, for all nodes. Other accounts pay nothing for this.
 
-use std::time::Duration;
-use std::{collections::HashMap, net::IpAddr, sync::Arc};
+use std::{sync::Arc, time::Duration};
 
-use jiff::Timestamp;
 use limits::{Bound, Limit, Unit};
-use parking_lot::Mutex;
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
-use storage::{StorageError, YoungUse};
-
-use crate::{
-    Account, ContentBarrier, Context, Flow, Router, Session, StanzaView, Verdict, database_timeout::within_timeout,
-    should_store, unavailable,
+use router::{
+    Account, Accounts, ContentBarrier, Core, Flow, Hosts, Router, Services, Session, StanzaView, TrustPolicy, Verdict,
+    YoungLimits, should_store, unavailable, within_timeout,
 };
+use storage::{Storage, StorageError, YoungUse};
+
+use crate::Senders;
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
@@ -53,57 +51,30 @@ pub(crate) const UPLOADS: Limit = Limit {
     excess: "The upload is refused.",
 };
 
-/// The limit on new recipients of an account that its user has registered, or of a guest.
-#[derive(Debug)]
-pub struct YoungLimits {
-    /// End of the limit. It may be past.
-    until: Timestamp,
-    recipients_per_hour: u32,
-    /// Address of a guest. An account counts for itself.
-    guests_of: Option<IpAddr>,
-    /// Recipients that are counted, each with whether that was only for automatic answers.
-    known: Mutex<HashMap<Box<str>, bool>>,
+/// Enforces the quotas of young accounts and guests.
+pub struct YoungQuotas {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    trust_policy: Arc<TrustPolicy>,
+    senders: Arc<Senders>,
 }
 
-impl YoungLimits {
-    /// Limits of an account that is young until this time.
-    #[must_use]
-    pub fn of_account(until: Timestamp, recipients_per_hour: u32) -> Self {
+impl YoungQuotas {
+    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
         Self {
-            until,
-            recipients_per_hour,
-            guests_of: None,
-            known: Mutex::default(),
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            services: core.services.clone(),
+            accounts: core.accounts.clone(),
+            trust_policy: core.trust_policy.clone(),
+            senders: senders.clone(),
         }
     }
 
-    /// Limits of a guest, which it shares with the other guests of this address or network.
-    #[must_use]
-    pub fn of_guest(client: IpAddr, recipients_per_hour: u32) -> Self {
-        Self {
-            guests_of: Some(client),
-            ..Self::of_account(Timestamp::MAX, recipients_per_hour)
-        }
-    }
-}
-
-impl Account {
-    /// Sets the limits that a login has found. `None` if an administrator answers for the account.
-    pub fn set_young_limits(&self, limits: Option<YoungLimits>) {
-        *self.young_until.lock() = Some(limits.as_ref().map_or(Timestamp::UNIX_EPOCH, |limits| limits.until));
-        self.young.store(limits.map(Arc::new));
-    }
-
-    /// Whether anybody could have made this account: it is a guest, or its user has registered it.
-    #[must_use]
-    pub fn is_self_made(&self) -> bool {
-        self.is_anonymous || self.young.load().is_some()
-    }
-}
-
-impl Router {
     /// Stage: enforces the new-recipient quota of young accounts and guests.
-    pub fn limit_recipients<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(sender) = flow.sender else {
             return Verdict::Continue;
         };
@@ -130,7 +101,7 @@ impl Router {
         let account = &sender.account;
         let is_contact =
             |bare: &str| bare == account.jid.as_str() || account.sees(bare) || account.may_be_seen_by(bare);
-        let is_service = |to: &Jid| to.local().is_none() && self.services().is_local(to.domain());
+        let is_service = |to: &Jid| to.local().is_none() && self.services.is_local(to.domain());
         let is_answer = is_automatic(stanza);
         let is_known = |to: &Jid| (limits.known.lock().get(to.as_str())).is_some_and(|only| is_answer || !only);
         let recipients = self.recipients(stanza);
@@ -172,7 +143,7 @@ impl Router {
             max: limits.recipients_per_hour.into(),
             period: HOUR,
         };
-        if self.has_written_first(sender, to).await? || self.storage().accounts().count_young_use(&used).await? {
+        if self.has_written_first(sender, to).await? || self.storage.accounts().count_young_use(&used).await? {
             let mut known = limits.known.lock();
             if known.len() >= KNOWN_MAX {
                 known.clear();
@@ -195,7 +166,7 @@ impl Router {
         if is_room || sender.account.is_anonymous {
             return Ok(false);
         }
-        let log = self.storage().log();
+        let log = self.storage.log();
         log.has_received_from(sender.account.id.into(), to.bare_str()).await
     }
 
@@ -211,7 +182,7 @@ impl Router {
                 None
             }
             // Each occupant of a room is a recipient. A domain of another server may have rooms.
-            Kind::Message(_) if !self.hosts().contains(to.domain()) => Some(to.clone()),
+            Kind::Message(_) if !self.hosts.contains(to.domain()) => Some(to.clone()),
             Kind::Message(_) | Kind::Presence(PresenceType::Available | PresenceType::Subscribe) => Some(to.to_bare()),
             Kind::Presence(_) | Kind::Iq(_) => None,
         };
@@ -227,7 +198,7 @@ impl Router {
             max: max.into(),
             period: DAY,
         };
-        let accounts = self.storage().accounts();
+        let accounts = self.storage.accounts();
         let counted = async { Ok(!self.accounts.is_young(account).await? || accounts.count_young_use(&used).await?) };
         let counted = within_timeout(counted).await;
         counted.map_err(|error| unavailable("checking the limits of a new account", &error))
@@ -235,41 +206,20 @@ impl Router {
 
     fn refuse_young(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {
         limit.count_refusal();
-        self.note_excess(&account.jid, limit);
+        self.senders.note_excess(&account.jid, limit);
         StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Wait)
-    }
-}
-
-/// Limits of young accounts.
-impl Context {
-    /// Whether the sender of a stanza is a young account of this server.
-    #[must_use]
-    pub fn is_young_sender(&self, sender: &Jid) -> bool {
-        self.router.accounts.is_young_sender(sender)
-    }
-
-    /// Whether an account is young, also without a session. The database is asked once while the account is in memory.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
-        let known = *account.young_until.lock();
-        match known {
-            Some(until) => Ok(self.storage().now() < until),
-            None => self.router.accounts.is_young(account).await,
-        }
     }
 
     /// Counts a room that an account is about to create.
     ///
     /// # Errors
     /// `policy-violation` if the account is young, and has created too many.
-    pub async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
-        if self.router.count_daily(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
+    pub(crate) async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
+        if self.count_daily(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
             return Ok(());
         }
         let text = format!("new accounts may create {ROOMS_PER_DAY} rooms in a day; try again tomorrow");
-        Err(self.router.refuse_young(account, &ROOMS, text))
+        Err(self.refuse_young(account, &ROOMS, text))
     }
 
     /// Counts a file of this size in bytes that an account is about to upload.
@@ -277,17 +227,13 @@ impl Context {
     /// # Errors
     /// `policy-violation` if the account is young, and uploads too much.
     pub async fn count_upload_if_young(&self, account: &Account, bytes: u64) -> Result<(), StanzaError> {
-        if self
-            .router
-            .count_daily(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY)
-            .await?
-        {
+        if self.count_daily(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY).await? {
             return Ok(());
         }
         let mebibytes = UPLOAD_BYTES_PER_DAY >> 20;
         let text =
             format!("new accounts may upload {mebibytes} MiB in a day; send a smaller file, or try again tomorrow");
-        Err(self.router.refuse_young(account, &UPLOADS, text))
+        Err(self.refuse_young(account, &UPLOADS, text))
     }
 }
 

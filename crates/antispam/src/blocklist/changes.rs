@@ -2,7 +2,6 @@
 //! to do so at once.
 
 use std::{
-    collections::HashSet,
     mem,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -12,10 +11,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use protocol::{Condition, StanzaError};
+use router::{Context, Flow, Router, Service};
 use storage::StorageError;
 
-use super::{Blocklist, Hits, Removed, Rules};
-use crate::{Context, Flow, Router, Service};
+use super::{Hits, Removed, Rules};
+use crate::{Antispam, ServerBlocklist};
 
 /// Name of the service among all that talk to other nodes.
 pub(super) const NAME: &str = "blocklist";
@@ -33,48 +33,36 @@ pub(super) struct Applied {
     removed: Removed,
 }
 
-impl Blocklist<'_> {
-    /// Replaces the normalised domains that the settings block. [`Router::refresh_blocklist`] then removes their
-    /// occupants and presence.
-    pub fn set_configured(self, domains: impl IntoIterator<Item = String>) {
-        let configured = Arc::new(domains.into_iter().collect::<HashSet<_>>());
-        if configured != self.router.blocklist.rules.load().configured {
-            self.change(|rules| rules.configured = configured.clone());
-        }
-    }
-
-    fn change(self, change: impl Fn(&mut Rules)) {
-        let state = &self.router.blocklist;
+impl ServerBlocklist {
+    pub(super) fn change(&self, change: impl Fn(&mut Rules)) {
         // The lock keeps two changes from overtaking each other.
-        let _one_at_a_time = state.hits.lock();
-        let mut rules = Rules::clone(&state.rules.load());
+        let _one_at_a_time = self.hits.lock();
+        let mut rules = Rules::clone(&self.rules.load());
         change(&mut rules);
         let has_rules = !rules.is_empty();
-        state.rules.store(Arc::new(rules));
-        state.has_rules.store(has_rules, Ordering::Release);
-        state.needs_clean_up.store(has_rules, Ordering::Release);
-        self.router.note_block();
+        self.rules.store(Arc::new(rules));
+        self.has_rules.store(has_rules, Ordering::Release);
+        self.needs_clean_up.store(has_rules, Ordering::Release);
+        self.note_block();
     }
-}
 
-impl Router {
     /// Reads the block list if it has changed, and removes the occupants and the presence of newly blocked JIDs.
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn refresh_blocklist(self: &Arc<Self>) -> Result<(), StorageError> {
-        let mut applied = self.blocklist.applied.lock().await;
-        let stored = self.blocklist.rules.load().stored.clone();
-        let version = self.storage().blocklist().version().await?;
+    pub async fn refresh(&self, router: &Arc<Router>) -> Result<(), StorageError> {
+        let mut applied = self.applied.lock().await;
+        let stored = self.rules.load().stored.clone();
+        let version = self.storage.blocklist().version().await?;
         if version != stored.version {
-            let stored = Arc::new(stored.reload(self.storage(), version).await?);
-            self.blocklist().change(|rules| rules.stored = stored.clone());
+            let stored = Arc::new(stored.reload(&self.storage, version).await?);
+            self.change(|rules| rules.stored = stored.clone());
         }
-        let rules = self.blocklist.rules.load_full();
+        let rules = self.rules.load_full();
         if !Arc::ptr_eq(&rules, &applied.rules) {
             let removed = match rules.is_empty() {
                 true => Removed::default(),
-                false => self.remove_live(&applied.rules).await,
+                false => self.remove_live(router, &applied.rules).await,
             };
             *applied = Applied { rules, removed };
         }
@@ -86,16 +74,17 @@ impl Router {
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn refresh_blocklist_everywhere(
-        self: &Arc<Self>,
+    pub async fn refresh_everywhere(
+        &self,
+        router: &Arc<Router>,
         version: Option<i64>,
     ) -> Result<(Removed, bool), StorageError> {
         let version = version.unwrap_or(i64::MAX);
-        let (request, nodes) = (version.to_be_bytes(), self.context().nodes());
+        let (request, nodes) = (version.to_be_bytes(), self.cluster_state.peers().nodes());
         let asked = nodes
             .into_iter()
             .map(|node| self.forwarder.ask_service(node, NAME, &request, NODE_TIMEOUT));
-        let (here, answers) = tokio::join!(self.apply_here(version), join_all(asked));
+        let (here, answers) = tokio::join!(self.apply_here(router, version), join_all(asked));
         let (mut removed, mut have_all_answered) = (here?, true);
         for answer in answers {
             match answer
@@ -113,25 +102,25 @@ impl Router {
     }
 
     /// Applies the changes of the block list, and stores its hits, until the storage is closed.
-    pub async fn follow_blocklist(self: Arc<Self>) {
-        let mut changes = self.storage().cluster().changes();
+    pub async fn follow(&self, router: &Arc<Router>) {
+        let mut changes = self.storage.cluster().changes();
         let mut ticks = tokio::time::interval(HITS_INTERVAL);
         loop {
             tokio::select! {
                 _ = ticks.tick() => self.store_hits().await,
                 versions = changes.changed() => {
                     let Some(versions) = versions else { return };
-                    if versions.blocklist != self.blocklist.rules.load().stored.version {
-                        self.apply_blocklist().await;
+                    if versions.blocklist != self.rules.load().stored.version {
+                        self.apply(router).await;
                     }
                 }
             }
         }
     }
 
-    /// Like [`Self::refresh_blocklist`], but retries until the database answers.
-    pub async fn apply_blocklist(self: &Arc<Self>) {
-        while let Err(error) = self.refresh_blocklist().await {
+    /// Like [`Self::refresh`], but retries until the database answers.
+    pub async fn apply(&self, router: &Arc<Router>) {
+        while let Err(error) = self.refresh(router).await {
             if matches!(error, StorageError::Closed) {
                 return;
             }
@@ -141,10 +130,10 @@ impl Router {
     }
 
     /// Returns what this node has removed for the change with this version. It may have noticed the change by itself.
-    async fn apply_here(self: &Arc<Self>, version: i64) -> Result<Removed, StorageError> {
-        self.refresh_blocklist().await?;
+    async fn apply_here(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
+        self.refresh(router).await?;
         self.store_hits().await;
-        let mut applied = self.blocklist.applied.lock().await;
+        let mut applied = self.applied.lock().await;
         let is_for_change = applied.rules.stored.version >= version;
         Ok(if is_for_change {
             mem::take(&mut applied.removed)
@@ -154,12 +143,12 @@ impl Router {
     }
 
     async fn store_hits(&self) {
-        let Hits { entries, lists } = mem::take(&mut *self.blocklist.hits.lock());
+        let Hits { entries, lists } = mem::take(&mut *self.hits.lock());
         if entries.is_empty() && lists.is_empty() {
             return;
         }
         let (entries, lists) = (Vec::from_iter(entries), Vec::from_iter(lists));
-        if let Err(error) = self.storage().blocklist().add_hits(&entries, &lists).await {
+        if let Err(error) = self.storage.blocklist().add_hits(&entries, &lists).await {
             tracing::warn!(target: "router", %error, "could not store the latest hits of the block list");
         }
     }
@@ -180,12 +169,16 @@ impl Service for BlocklistService {
 
     /// Another node removes the stored messages of a sender.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
-        cx.router.note_block();
+        Antispam::of(cx.router()).blocklist.note_block();
     }
 
     async fn node_request(&self, cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
         let version = i64::from_be_bytes(request.as_ref().try_into().ok()?);
-        let removed = cx.router.apply_here(version).await.ok()?;
+        let removed = Antispam::of(cx.router())
+            .blocklist
+            .apply_here(cx.router(), version)
+            .await
+            .ok()?;
         let answer = postcard::to_allocvec(&(removed.occupants, removed.presences));
         answer.ok().map(Bytes::from)
     }

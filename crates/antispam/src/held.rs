@@ -6,9 +6,13 @@ use std::{collections::HashMap, sync::Arc};
 
 use limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
-use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, StorageError};
+use router::{
+    Account, Accounts, Core, Directory, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict,
+    catch_panic, unavailable, within_timeout,
+};
+use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, Storage, StorageError, StrangerPolicy};
 
-use crate::{Account, Flow, Router, Verdict, database_timeout::within_timeout, panics::catch_panic, unavailable};
+use crate::{MissingAccounts, Senders};
 
 /// A message counts as this many bytes at least. That limits their number, too.
 const COST_MIN: usize = 8 * 1024;
@@ -61,24 +65,52 @@ pub struct Released {
     pub kept: u64,
 }
 
-/// Permits to use the database, by origin. So a flood leaves the database to others.
-pub(crate) fn writes() -> Budget<String> {
-    Budget::new(&WRITES, WRITES_MAX, 1)
+/// Holds messages from strangers until their recipient releases them.
+pub struct Quarantine {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    session_table: Arc<SessionTable>,
+    trust_policy: Arc<TrustPolicy>,
+    tracer: Arc<Tracer>,
+    senders: Arc<Senders>,
+    /// Permits to use the database, by origin, so that a flood cannot monopolise it.
+    writes: Budget<String>,
+    for_nobody: MissingAccounts<Usage>,
 }
 
-impl Router {
+impl Quarantine {
+    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            services: core.services.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            session_table: core.session_table.clone(),
+            trust_policy: core.trust_policy.clone(),
+            tracer: core.tracer.clone(),
+            senders: senders.clone(),
+            writes: Budget::new(&WRITES, WRITES_MAX, 1),
+            for_nobody: MissingAccounts::default(),
+        }
+    }
+
     /// Stores a message of a stranger. It is in the database when this returns.
     pub(crate) async fn hold(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Account,
         author: &Jid,
         message: &Stanza,
     ) -> Result<(), StanzaError> {
         let stored = self.store_held(account, author, message).await;
         stored.map_err(|error| unavailable("holding a message", &error))??;
-        self.tracer.trace(message, crate::Step::Held);
+        self.tracer.trace(message, router::Step::Held);
         // The message is stored, so its sender must not get an error now.
-        log_failure(self.send_notice(account).await);
+        log_failure(self.send_notice(router, account).await);
         Ok(())
     }
 
@@ -93,7 +125,7 @@ impl Router {
         ];
         let keys = [0, 1, 2, 3].map(|index| (index, parties[index].to_owned()));
         let mut checked = Ok(());
-        self.held_for_nobody.take(to, author, |usage| {
+        self.for_nobody.take(to, author, |usage| {
             let used = keys.each_ref().map(|key| usage.get(key).copied().unwrap_or_default());
             checked = self.check_held_quotas(author, used, cost);
             for key in keys.into_iter().filter(|_| checked.is_ok()) {
@@ -111,10 +143,10 @@ impl Router {
         author: &Jid,
         message: &Stanza,
     ) -> Result<Result<(), StanzaError>, StorageError> {
-        let (held, id) = (self.storage().held(), self.storage().log().next_id());
+        let (held, id) = (self.storage.held(), self.storage.log().next_id());
         let (from, (stanza, cost)) = (self.held_from(author), stored_form(message));
         let usage = async {
-            let permit = self.held_writes.take(from.origin.to_owned(), 1).await;
+            let permit = self.writes.take(from.origin.to_owned(), 1).await;
             Ok((permit, held.usage(account.id, &from).await?))
         };
         let (_permit, usage) = within_timeout(usage).await?;
@@ -129,7 +161,7 @@ impl Router {
         HeldFrom {
             peer: author.bare_str(),
             origin: self.trust_policy.origin(author),
-            is_remote: !self.services().is_local(author.domain()),
+            is_remote: !self.services.is_local(author.domain()),
         }
     }
 
@@ -142,7 +174,7 @@ impl Router {
         };
         let is_full = |index: usize, quota: usize| usage[index] + cost > quota as u64;
         if is_full(0, of_sender) || is_full(1, of_origin) {
-            self.note_excess(author, &QUOTA);
+            self.senders.note_excess(author, &QUOTA);
         } else if !is_full(2, of_class) && !is_full(3, of_all) {
             return Ok(());
         }
@@ -156,15 +188,16 @@ impl Router {
     /// # Errors
     /// If the database does not answer. The messages then stay held, and some may have been delivered as well.
     pub async fn release_held(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Account,
         peer: Option<&str>,
     ) -> Result<Released, StorageError> {
-        let (held, log) = (self.storage().held(), self.storage().log());
+        let (held, log) = (self.storage.held(), self.storage.log());
         let release = log.next_id();
         let (mut delivered, mut kept) = (0, Vec::new());
         for message in held.lock(account.id, peer, release).await? {
-            match self.deliver_held(&message).await {
+            match self.deliver_held(router, &message).await {
                 true => delivered += 1,
                 false => kept.push(message.id),
             }
@@ -175,64 +208,70 @@ impl Router {
         Ok(Released { delivered, kept })
     }
 
-    async fn deliver_held(self: &Arc<Self>, message: &HeldMessage) -> bool {
+    async fn deliver_held(&self, router: &Arc<Router>, message: &HeldMessage) -> bool {
         let Ok(stanza) = Stanza::parse(&message.stanza) else {
             tracing::error!(target: "router", id = %message.id, "a held message is damaged");
             return false;
         };
-        self.tracer.trace(&stanza, crate::Step::Released);
+        self.tracer.trace(&stanza, router::Step::Released);
         let mut flow = Flow::new(stanza, None);
         flow.held_id = Some(message.id);
         // The recipient wants it, so the share of strangers does not apply.
         flow.is_counted = true;
-        catch_panic(self.dispatch(&mut flow)).await.is_ok()
+        catch_panic(router.dispatch(&mut flow)).await.is_ok()
     }
 
     /// Stage: releases the held messages of a sender whom the stanza has made a contact.
-    pub fn release_for_contacts<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let (Some(sender), true) = (flow.sender, flow.may_add_contact) else {
             return Verdict::Continue;
         };
         Verdict::wait(async move {
-            self.review_held(&sender.account).await;
+            self.review_held(router, &sender.account).await;
             Ok(true)
         })
     }
 
     /// Releases the messages of senders that have become contacts, and tells the user of the others if that is due.
-    pub(crate) async fn review_held(self: &Arc<Self>, account: &Account) {
+    pub(crate) async fn review_held(&self, router: &Arc<Router>, account: &Account) {
         let review = async {
-            let senders = within_timeout(self.storage().held().senders(account.id)).await?;
+            let senders = within_timeout(self.storage.held().senders(account.id)).await?;
             for sender in &senders {
                 let jid = sender.peer.parse::<Jid>();
                 if jid.is_ok_and(|jid| !self.trust_policy.trust(account, &jid).is_stranger()) {
-                    self.release_held(account, Some(&sender.peer)).await?;
+                    self.release_held(router, account, Some(&sender.peer)).await?;
                 }
             }
             match senders.is_empty() {
                 true => Ok(()),
-                false => self.send_notice(account).await,
+                false => self.send_notice(router, account).await,
             }
         };
-        log_failure(Box::pin(review).await);
+        log_failure(review.await);
     }
 
     /// Tells a user who is online of new held messages, unless that was done lately. The notice is a headline: it causes
     /// no push, and no archive has it.
-    async fn send_notice(self: &Arc<Self>, account: &Account) -> Result<(), StorageError> {
+    async fn send_notice(&self, router: &Arc<Router>, account: &Account) -> Result<(), StorageError> {
         let (here, elsewhere) = (
-            self.directory().sessions(account.jid.as_str()),
+            self.directory.sessions(account.jid.as_str()),
             self.session_table.remote_sessions(&account.jid),
         );
         let is_online = here.iter().any(|session| session.priority() >= Some(0))
             || elsewhere.iter().any(|entry| entry.priority >= Some(0));
-        let held = self.storage().held();
+        let held = self.storage.held();
         if is_online && held.take_notice(account.id, NOTICE_PAUSE).await? {
             let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));
             let message = Stanza::message(MessageType::Headline).from(account.jid.to_domain());
-            Box::pin(self.route(message.to(account.jid.clone()).child(&body))).await;
+            Box::pin(router.route(message.to(account.jid.clone()).child(&body))).await;
         }
         Ok(())
+    }
+
+    /// Whether messages may be held for the account. Most accounts have no policy, and cause no query.
+    pub(crate) fn may_have_held(&self, account: &Account) -> bool {
+        let has_own = account.loaded().is_some_and(|profile| profile.strangers().is_some());
+        !account.is_anonymous && (has_own || self.hosts.strangers(account.jid.domain()) != StrangerPolicy::Deliver)
     }
 }
 

@@ -16,7 +16,7 @@ pub mod rtbl;
 mod rules;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, Ordering},
@@ -26,23 +26,36 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
-use storage::StoredMessage;
+use router::{
+    Accounts, Blocklist, ClusterState, Core, Directory, Flow, Forwarder, Router, Services, Tracer, Verdict,
+    expects_answer, inviters,
+};
+use storage::{LogId, Storage, StoredMessage};
 
-use crate::{Context, Flow, Router, Verdict, expects_answer, trust::inviters};
 pub(crate) use changes::BlocklistService;
 pub use removal::Removed;
 pub use rules::BlockRule;
 use rules::Rules;
 
-/// Answers questions about the block list of the server, from memory.
-#[derive(Clone, Copy)]
-pub struct Blocklist<'a> {
-    router: &'a Router,
+/// Time after a block in which messages that were on their way are still stored, in microseconds.
+const LATE_MICROS: i64 = 5_000_000;
+
+/// Hits that are not stored yet: of entries, and of shared lists by their ids.
+#[derive(Default)]
+struct Hits {
+    entries: HashMap<String, u32>,
+    lists: HashMap<i64, u32>,
 }
 
-/// The block list of one node.
-#[derive(Default)]
-pub(crate) struct BlocklistState {
+/// This node's copy of the server's block list.
+pub struct ServerBlocklist {
+    storage: Storage,
+    services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    cluster_state: Arc<ClusterState>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
     rules: ArcSwap<Rules>,
     /// Whether there are rules. Most servers have none, and each stanza asks.
     has_rules: AtomicBool,
@@ -55,56 +68,38 @@ pub(crate) struct BlocklistState {
     blocked_at: AtomicI64,
 }
 
-/// Hits that are not stored yet: of entries, and of shared lists by their ids.
-#[derive(Default)]
-struct Hits {
-    entries: HashMap<String, u32>,
-    lists: HashMap<i64, u32>,
-}
-
-impl Blocklist<'_> {
-    /// Whether a JID is blocked: itself, by its domain, or by a shared list.
-    #[must_use]
-    pub fn blocks(self, jid: &Jid) -> bool {
-        self.rule(jid).is_some_and(|rule| rule.is_block())
+impl ServerBlocklist {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            services: core.services.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+            rules: ArcSwap::default(),
+            has_rules: AtomicBool::default(),
+            applied: tokio::sync::Mutex::default(),
+            hits: Mutex::default(),
+            needs_clean_up: AtomicBool::default(),
+            blocked_at: AtomicI64::default(),
+        }
     }
 
     /// The rule that decides about a JID; `None` if there is none.
     #[must_use]
-    pub fn rule(self, jid: &Jid) -> Option<BlockRule> {
-        if !self.has_rules() || self.router.services().is_local(jid.domain()) {
+    pub fn rule(&self, jid: &Jid) -> Option<BlockRule> {
+        if !self.has_rules() || self.services.is_local(jid.domain()) {
             return None;
         }
-        self.router.blocklist.rules.load().find(jid.bare_str())
-    }
-
-    /// Whether streams with a normalised domain are refused. They are not if a JID there is exempt. Counts a refusal.
-    #[must_use]
-    pub fn refuses_domain(self, domain: &str) -> bool {
-        if !self.has_rules() {
-            return false;
-        }
-        let rules = self.router.blocklist.rules.load();
-        !rules.stored.has_exempt_at(domain) && self.count(rules.find(domain))
-    }
-
-    /// Whether a stanza that waits must not be delivered, because its sender was blocked after it came. Errors and
-    /// unavailable presence are delivered: this server sends them in the name of blocked JIDs.
-    #[must_use]
-    pub fn refuses(self, stanza: &Stanza) -> bool {
-        self.has_rules() && !is_final(stanza) && self.rule_for_sender(stanza).is_some()
-    }
-
-    /// Like [`Self::refuses`], for a message in the log. One that its owner has received is never refused.
-    #[must_use]
-    pub fn refuses_row(self, row: &StoredMessage) -> bool {
-        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.refuses(&stanza))
+        self.rules.load().find(jid.bare_str())
     }
 
     /// ID of the shared list at this node of a service, if the server follows it.
     #[must_use]
-    pub fn shared_list(self, service: &Jid, node: &str) -> Option<i64> {
-        let rules = self.router.blocklist.rules.load();
+    pub fn shared_list(&self, service: &Jid, node: &str) -> Option<i64> {
+        let rules = self.rules.load();
         let mut lists = rules.stored.lists();
         let found = lists.find(|list| list.service == service.as_str() && list.node == node);
         found.map(|list| list.id)
@@ -114,7 +109,7 @@ impl Blocklist<'_> {
     ///
     /// # Errors
     /// `not-allowed` if its sender or its recipient is blocked, and the sender waits for an answer.
-    pub(crate) fn check(self, flow: &Flow<'_>) -> Result<bool, StanzaError> {
+    pub(crate) fn check(&self, flow: &Flow<'_>) -> Result<bool, StanzaError> {
         let stanza = &flow.stanza;
         let (true, Some(from), Some(to)) = (self.has_rules(), &stanza.from, &stanza.to) else {
             return Ok(true);
@@ -134,7 +129,7 @@ impl Blocklist<'_> {
         } else {
             return Ok(true);
         };
-        self.router.tracer.trace(stanza, crate::Step::BlockedByServer);
+        self.tracer.trace(stanza, router::Step::BlockedByServer);
         let is_own_request = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
         match is_own_request || expects_answer(stanza) {
             true => Err(StanzaError::with_text(Condition::NotAllowed, text)),
@@ -142,19 +137,19 @@ impl Blocklist<'_> {
         }
     }
 
-    fn has_rules(self) -> bool {
-        self.router.blocklist.has_rules.load(Ordering::Acquire)
+    fn has_rules(&self) -> bool {
+        self.has_rules.load(Ordering::Acquire)
     }
 
     /// The rule that blocks the sender of a stanza, or somebody for whom that passes it on.
-    fn rule_for_sender(self, stanza: &Stanza) -> Option<BlockRule> {
+    fn rule_for_sender(&self, stanza: &Stanza) -> Option<BlockRule> {
         let blocking = |jid: &Jid| self.rule(jid).filter(BlockRule::is_block);
         blocking(stanza.from.as_ref()?).or_else(|| authors(stanza).iter().find_map(blocking))
     }
 
     /// Counts a hit if the rule blocks. Returns whether it does.
-    fn count(self, rule: Option<BlockRule>) -> bool {
-        let hits = &self.router.blocklist.hits;
+    fn count(&self, rule: Option<BlockRule>) -> bool {
+        let hits = &self.hits;
         let increment = |count: &mut u32| *count = count.saturating_add(1);
         match rule {
             Some(BlockRule::Entry(jid)) => increment(hits.lock().entries.entry(jid).or_default()),
@@ -163,34 +158,51 @@ impl Blocklist<'_> {
         }
         true
     }
-}
-
-impl Router {
-    /// The block list of the server.
-    #[must_use]
-    pub fn blocklist(&self) -> Blocklist<'_> {
-        Blocklist { router: self }
-    }
 
     /// Stage: rejects a local client's stanza to a blocked address.
-    pub fn block_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        self.blocklist().check(flow).into()
+    pub fn block_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.check(flow).into()
     }
 
     /// Stage: rejects any other stanza from or to a blocked address.
-    pub fn block_routed<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn block_routed<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.sender.is_some() {
             return Verdict::Continue;
         }
-        self.blocklist().check(flow).into()
+        self.check(flow).into()
     }
 }
 
-impl Context {
-    /// The block list of the server.
-    #[must_use]
-    pub fn blocklist(&self) -> Blocklist<'_> {
-        self.router.blocklist()
+impl Blocklist for ServerBlocklist {
+    fn blocks(&self, jid: &Jid) -> bool {
+        self.rule(jid).is_some_and(|rule| rule.is_block())
+    }
+
+    fn refuses_domain(&self, domain: &str) -> bool {
+        if !self.has_rules() {
+            return false;
+        }
+        let rules = self.rules.load();
+        !rules.stored.has_exempt_at(domain) && self.count(rules.find(domain))
+    }
+
+    fn refuses(&self, stanza: &Stanza) -> bool {
+        self.has_rules() && !is_final(stanza) && self.rule_for_sender(stanza).is_some()
+    }
+
+    fn refuses_row(&self, row: &StoredMessage) -> bool {
+        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.refuses(&stanza))
+    }
+
+    fn set_configured(&self, domains: Vec<String>) {
+        let configured = Arc::new(domains.into_iter().collect::<HashSet<_>>());
+        if configured != self.rules.load().configured {
+            self.change(|rules| rules.configured = configured.clone());
+        }
+    }
+
+    fn may_be_removed(&self, row: LogId) -> bool {
+        row.timestamp() <= self.blocked_at.load(Ordering::Acquire) + LATE_MICROS
     }
 }
 

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
-use storage::StrangerPolicy;
-
-use crate::{
-    Account, Content, ContentBarrier, Flow, Router, Trust, Verdict, delay::add_delay, should_store,
-    solicited::is_solicited, trust::inviters, without_error_content,
+use router::{
+    Account, Content, ContentBarrier, Core, Flow, Hosts, Router, Trust, TrustPolicy, Verdict, add_delay, inviters,
+    is_solicited, should_store, without_error_content,
 };
+use storage::{Storage, StrangerPolicy};
+
+use crate::{Quarantine, Senders};
 
 /// Treatment of a message that is not delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,16 +31,35 @@ enum Judgement {
     Withhold(Treatment, Jid),
 }
 
-impl Router {
+/// Enforces each recipient's stranger policy.
+pub struct Strangers {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    trust_policy: Arc<TrustPolicy>,
+    senders: Arc<Senders>,
+    quarantine: Arc<Quarantine>,
+}
+
+impl Strangers {
+    pub(crate) fn new(core: &Core, senders: &Arc<Senders>, quarantine: &Arc<Quarantine>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            trust_policy: core.trust_policy.clone(),
+            senders: senders.clone(),
+            quarantine: quarantine.clone(),
+        }
+    }
+
     /// Stage: applies the recipient's policy to a message. An account that does not exist has the policy of its host,
     /// so that the sender does not notice.
-    pub fn screen_message<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = flow.addressee() else {
             return Verdict::Continue;
         };
         if let Some(id) = flow.held_id {
             // The filters would have removed the time from a remote sender's message.
-            let sent_at = self.storage().clock().micros_of(id);
+            let sent_at = self.storage.clock().micros_of(id);
             let host = to.to_domain();
             add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
             return Verdict::Continue;
@@ -59,7 +79,7 @@ impl Router {
             }
             Judgement::Drop => Verdict::Stop,
             Judgement::Withhold(treatment, author) => Verdict::wait(async move {
-                self.withhold(treatment, flow.recipient.as_ref(), &author, flow.stanza.clone())
+                self.withhold(router, treatment, flow.recipient.as_ref(), &author, flow.stanza.clone())
                     .await?;
                 Ok(false)
             }),
@@ -117,7 +137,7 @@ impl Router {
 
     /// Stage: applies the recipient's policy to available, unavailable and error presence. That of a stranger keeps
     /// only its capabilities (XEP-0115), which a call needs, or its error condition.
-    pub fn screen_presence<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_presence<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(account) = &flow.recipient else {
             return Verdict::Continue;
         };
@@ -135,7 +155,7 @@ impl Router {
     }
 
     /// Stage: applies the recipient's policy to a subscription stanza. That of a stranger goes on without its contents.
-    pub fn screen_subscription<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_subscription<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = &flow.stanza.to else {
             return Verdict::Continue;
         };
@@ -164,7 +184,7 @@ impl Router {
         let message = message.child(&Element::new("body", ns::CLIENT).text(text));
         let effects = &mut flow.effects;
         Verdict::wait(async move {
-            if let Err(error) = self.withhold(treatment, account, &from, message.clone()).await {
+            if let Err(error) = self.withhold(router, treatment, account, &from, message.clone()).await {
                 let why = error.text.as_deref().unwrap_or_default();
                 let text = format!("your contact request was passed on without its text: {why}");
                 effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
@@ -174,7 +194,7 @@ impl Router {
     }
 
     /// Stage: counts a client's stanza to a remote stranger, and notes whether it may release held messages.
-    pub fn watch_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn watch_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         flow.may_add_contact = self.note_outgoing(flow);
         Verdict::Continue
     }
@@ -186,37 +206,34 @@ impl Router {
             return false;
         };
         let to = match (flow.stanza.kind, &flow.stanza.to) {
-            (Kind::Iq(IqType::Set), _) => return flow.stanza.has("query", ns::ROSTER) && self.may_have_held(account),
+            (Kind::Iq(IqType::Set), _) => {
+                return flow.stanza.has("query", ns::ROSTER) && self.quarantine.may_have_held(account);
+            }
             (Kind::Message(MessageType::Chat | MessageType::Normal | MessageType::Headline), Some(to))
             | (Kind::Presence(PresenceType::Subscribe | PresenceType::Subscribed), Some(to)) => to,
             _ => return false,
         };
-        let may_have_held = self.may_have_held(account);
+        let may_have_held = self.quarantine.may_have_held(account);
         if !may_have_held && to.domain() == account.jid.domain() || account.knows(to.bare_str()) {
             return false;
         }
         let trust = self.trust_policy.trust(account, to);
         // Stanzas for local accounts are counted when they are received.
-        if trust == Trust::RemoteStranger && !self.hosts().contains(to.domain()) {
-            self.count_for_stranger(&account.jid, &flow.stanza);
+        if trust == Trust::RemoteStranger && !self.hosts.contains(to.domain()) {
+            self.senders.count_for_stranger(&account.jid, &flow.stanza);
         }
         may_have_held && trust.is_stranger()
     }
 
-    /// Whether messages may be held for the account. Most accounts have no policy, and cause no query.
-    pub(crate) fn may_have_held(&self, account: &Account) -> bool {
-        let has_own = account.loaded().is_some_and(|profile| profile.strangers().is_some());
-        !account.is_anonymous && (has_own || self.hosts().strangers(account.jid.domain()) != StrangerPolicy::Deliver)
-    }
-
     fn stranger_policy(&self, account: Option<&Arc<Account>>, to: &Jid) -> StrangerPolicy {
         let own = account.and_then(|account| account.loaded()?.strangers());
-        own.unwrap_or_else(|| self.hosts().strangers(to.domain()))
+        own.unwrap_or_else(|| self.hosts.strangers(to.domain()))
     }
 
     /// Holds a message, or returns the error that refuses it.
     async fn withhold(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         treatment: Treatment,
         account: Option<&Arc<Account>>,
         author: &Jid,
@@ -232,8 +249,8 @@ impl Router {
         match account {
             _ if treatment == Treatment::Refuse || !can_hold => Err(refused()),
             Some(account) if account.is_anonymous => Err(refused()),
-            Some(account) => self.hold(account, author, &message).await,
-            None => (message.to.as_ref()).map_or(Ok(()), |to| self.hold_for_nobody(to, author, &message)),
+            Some(account) => self.quarantine.hold(router, account, author, &message).await,
+            None => (message.to.as_ref()).map_or(Ok(()), |to| self.quarantine.hold_for_nobody(to, author, &message)),
         }
     }
 }

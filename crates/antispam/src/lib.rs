@@ -1,0 +1,110 @@
+//! Abuse prevention: the server's block list, stranger policies, rate limits and quotas for new accounts.
+//!
+//! Each field of [`Antispam`] is a component whose stages appear in the server's list of stages. The router, streams
+//! and services see only the traits [`AbuseControl`] and [`router::Blocklist`]. [`router::TrustPolicy`] decides who is
+//! a stranger.
+
+mod blocklist;
+mod held;
+mod missing_accounts;
+mod remote_strangers;
+mod senders;
+mod strangers;
+mod young;
+
+use std::{any::Any, sync::Arc};
+
+use async_trait::async_trait;
+use limits::Limit;
+use protocol::{Jid, StanzaError};
+use router::{AbuseControl, Account, Core, Router};
+
+pub use blocklist::{BlockRule, Removed, ServerBlocklist, rtbl};
+pub use held::{Quarantine, Released};
+pub use missing_accounts::MissingAccounts;
+pub use remote_strangers::RemoteRates;
+pub use senders::{SenderCounts, SenderKind, SenderList, Senders, Suspicion};
+pub use strangers::Strangers;
+pub use young::YoungQuotas;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&Limit] = &[
+    &remote_strangers::MESSAGES,
+    &remote_strangers::REQUESTS,
+    &remote_strangers::PRESENCE,
+    &senders::LOG_LINES,
+    &held::QUOTA,
+    &held::WRITES,
+    &missing_accounts::REMEMBERED,
+    &young::RECIPIENTS,
+    &young::ROOMS,
+    &young::UPLOADS,
+];
+
+/// The anti-abuse components of one node.
+pub struct Antispam {
+    /// The server's block list.
+    pub blocklist: Arc<ServerBlocklist>,
+    /// Sender statistics.
+    pub senders: Arc<Senders>,
+    /// Held messages.
+    pub quarantine: Arc<Quarantine>,
+    /// Stranger policies.
+    pub strangers: Arc<Strangers>,
+    /// Rate limits for remote strangers.
+    pub remote_rates: Arc<RemoteRates>,
+    /// Quotas of young accounts and guests.
+    pub young: Arc<YoungQuotas>,
+}
+
+impl Antispam {
+    /// Creates the components, and connects them to their counterparts on other nodes.
+    #[must_use]
+    pub fn new(core: &Core) -> Arc<Self> {
+        core.services.connect(Arc::new(senders::NodeRequests));
+        core.services.connect(Arc::new(blocklist::BlocklistService));
+
+        let blocklist = Arc::new(ServerBlocklist::new(core));
+        let senders = Arc::new(Senders::new(core));
+        let quarantine = Arc::new(Quarantine::new(core, &senders));
+        let strangers = Arc::new(Strangers::new(core, &senders, &quarantine));
+        let remote_rates = Arc::new(RemoteRates::new(core, &senders));
+        let young = Arc::new(YoungQuotas::new(core, &senders));
+        Arc::new(Self {
+            blocklist,
+            senders,
+            quarantine,
+            strangers,
+            remote_rates,
+            young,
+        })
+    }
+
+    /// The components that were plugged into `router`.
+    ///
+    /// # Panics
+    ///
+    /// If the router was assembled with another [`AbuseControl`].
+    #[must_use]
+    pub fn of(router: &Router) -> &Self {
+        let control: &dyn Any = router.abuse_control();
+        control.downcast_ref().expect("the router was assembled with Antispam")
+    }
+}
+
+#[async_trait]
+impl AbuseControl for Antispam {
+    fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
+        self.senders.note_excess(sender, limit);
+    }
+
+    async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
+        self.young.count_room_if_young(account).await
+    }
+
+    async fn review_held(&self, router: &Arc<Router>, account: &Account) {
+        if self.quarantine.may_have_held(account) {
+            self.quarantine.review_held(router, account).await;
+        }
+    }
+}
