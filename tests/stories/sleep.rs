@@ -5,7 +5,8 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::{Element, Jid, Stanza, ns};
-use router::{ConflictPolicy, Session};
+use push::Devices;
+use router::{ConflictPolicy, Router, Session};
 use testkit::{
     client::{Client, Connect},
     other_servers::{OtherServers, enable_push},
@@ -104,7 +105,7 @@ impl World {
         self.server = self.server.restart().await;
         self.read().await;
         self.others = OtherServers::of(&self.server.router);
-        tokio::spawn(self.server.router.clone().adopt_sessions());
+        tokio::spawn(adopt_sessions(self.server.router.clone()));
     }
 
     /// Restarts the server, and tells the adopted session that it is still in the room.
@@ -221,7 +222,7 @@ impl World {
 
     async fn kept(&self) -> usize {
         let (router, account) = (&self.server.router, self.session().unwrap().account.id);
-        router.flush_records().await;
+        router.hibernation().flush_records(router).await;
         router.storage().sleeping().kept(account, "phone").await.unwrap().len()
     }
 }
@@ -251,7 +252,12 @@ async fn a_phone_stays_in_its_room_for_three_days_and_only_messages_wake_it() {
     pass(HOUR).await;
     world.expect("type='unavailable'").await;
     until(async || world.session().is_none()).await;
-    world.server.router.flush_records().await;
+    world
+        .server
+        .router
+        .hibernation()
+        .flush_records(&world.server.router)
+        .await;
     assert!(
         world
             .server
@@ -514,7 +520,7 @@ async fn a_session_is_not_adopted_after_its_account_was_locked() {
         until: None,
     };
     storage.accounts().set_lock(account, Some(&lock)).await.unwrap();
-    tokio::spawn(world.server.router.clone().adopt_sessions());
+    tokio::spawn(adopt_sessions(world.server.router.clone()));
     until(async || storage.sleeping().servers().await.unwrap().is_empty()).await;
     assert!(world.session().is_none());
 }
@@ -535,4 +541,8 @@ async fn without_push_or_with_sleep_switched_off_a_session_ends_after_minutes() 
         pass(HOUR / 10).await;
         world.expect("type='unavailable'").await;
     }
+}
+
+async fn adopt_sessions(router: Arc<Router>) {
+    Devices::of(&router).hibernator.adopt_sessions(&router).await;
 }

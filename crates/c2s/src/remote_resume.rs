@@ -107,7 +107,10 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
         outbox: Outbox::with_counters(state.acked, state.received),
         resumption: Some(server.resumptions.insert(id.to_owned(), &bound.session)),
     });
-    (server.router).set_resumable(&bound.session, id, server.settings().sleep_secs);
+    server
+        .router
+        .hibernation()
+        .set_resumable(&server.router, &bound.session, id, server.settings().sleep_secs);
     Ok(Resumed {
         bound,
         reply: resumed(id, state.received),

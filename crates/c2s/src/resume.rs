@@ -257,7 +257,13 @@ pub(crate) async fn take_over(
 async fn explain(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
     let h = request.get("h").and_then(|h| h.parse().ok());
     let ended = match request.get("previd").zip(h) {
-        Some((id, h)) => server.router.find_sleeping(account, id, h).await,
+        Some((id, h)) => {
+            server
+                .router
+                .hibernation()
+                .find_sleeping(&server.router, account, id, h)
+                .await
+        }
         None => None,
     };
     match ended {

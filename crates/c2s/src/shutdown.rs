@@ -33,14 +33,14 @@ impl Server {
         self.is_handing_over.store(hand_over_secs > 0, Ordering::Release);
         self.stopping.cancel();
         // Those that sleep already will not resume their streams soon.
-        let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
+        let _ = timeout_at(deadline, self.router.hibernation().send_sleepers_away()).await;
         if hand_over_secs > 0 {
             // The rest of the time is for the sessions that stay.
             let deadline = deadline - timeout / 4;
             self.hand_over_sessions(Duration::from_secs(hand_over_secs.into()), deadline)
                 .await;
         }
-        let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
+        let _ = timeout_at(deadline, self.router.hibernation().send_sleepers_away()).await;
         // Stanzas for the moved sessions may still be on their way.
         let transfers_deadline = deadline.min(Instant::now() + TRANSFERS_TIMEOUT);
         while self.router.has_pending_transfers() && Instant::now() < transfers_deadline {
@@ -51,7 +51,10 @@ impl Server {
         if timeout_at(deadline, self.streams.wait()).await.is_err() {
             tracing::warn!(target: "c2s", streams = self.streams.len(), "some streams did not close in time");
         }
-        if timeout_at(end, self.router.flush_records()).await.is_err() {
+        if timeout_at(end, self.router.hibernation().flush_records(&self.router))
+            .await
+            .is_err()
+        {
             tracing::warn!(target: "c2s", "could not store the sessions of sleeping phones in time");
         }
     }

@@ -1,9 +1,9 @@
-//! Streams of devices with push that have lost their connection. The router lets their sessions sleep for days. This
+//! Streams of devices with push that have lost their connection. Their sessions hibernate for days. This
 //! module keeps the stream as long as its client can resume it.
 
 use std::{sync::Arc, time::Duration};
 
-use router::{LostStream, SleepEvent, Sleeper};
+use router::{HibernatedSession, LostStream, SleepEvent};
 
 use crate::{
     Server,
@@ -19,21 +19,23 @@ pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
     let Some(mut sleeper) = Box::pin(fall_asleep(&server, &mut bound)).await else {
         return Box::pin(end(&server, bound)).await;
     };
-    loop {
-        let management = bound.management.as_ref().filter(|_| sleeper.is_resumable());
-        if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
-            bound.keep_all(sleeper.wake());
-            return resume_request.send(bound);
-        }
-        match sleeper.next().await {
-            SleepEvent::Handled => {}
-            SleepEvent::Unresumable => break,
-            SleepEvent::End => {
-                bound.keep_all(sleeper.into_backlog());
-                return Box::pin(end(&server, bound)).await;
-            }
-        }
+    let mut resume_request = None;
+    let management = &mut bound.management;
+    let requested = &mut resume_request;
+    let mut wants_resume = move || {
+        *requested = management.as_ref().and_then(StreamManagement::take_resume_request);
+        requested.is_some()
+    };
+    let event = sleeper.sleep_until(&mut wants_resume).await;
+    if let Some(resume_request) = resume_request {
+        bound.keep_all(sleeper.wake());
+        return resume_request.send(bound);
     }
+    if event == SleepEvent::End {
+        bound.keep_all(sleeper.into_backlog());
+        return Box::pin(end(&server, bound)).await;
+    }
+
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);
         // A client that waits for the stream logs in anew.
@@ -55,7 +57,7 @@ pub(crate) async fn end_with_server(server: &Server, mut bound: BoundStream) {
 }
 
 /// Tells the router what the client of a stream may have got. Returns `None` without stream management.
-async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Sleeper> {
+async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn HibernatedSession>> {
     let held = bound.client_state.take();
     bound.keep_all(held);
     let (session, outbox) = (&bound.session, &mut bound.management.as_mut()?.outbox);
@@ -67,5 +69,11 @@ async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Sleeper
         unacked: outbox.unacked().collect(),
         resume_time: Duration::from_secs(server.settings().resume_secs.into()),
     };
-    Some(server.router.fall_asleep(session, stream).await)
+    Some(
+        server
+            .router
+            .hibernation()
+            .fall_asleep(&server.router, session, stream)
+            .await,
+    )
 }

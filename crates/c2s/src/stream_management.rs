@@ -34,7 +34,8 @@ impl StreamManagement {
         if let Some(resumption) = &resumption {
             server
                 .router
-                .set_resumable(session, &resumption.id, settings.sleep_secs);
+                .hibernation()
+                .set_resumable(&server.router, session, &resumption.id, settings.sleep_secs);
             let secs = if session.can_sleep() {
                 secs.max(settings.sleep_secs)
             } else {

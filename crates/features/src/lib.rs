@@ -5,7 +5,6 @@
 //! | file | content |
 //! |---|---|
 //! | `contact` | subscription states and roster pushes, for rosters, subscriptions and blocking |
-//! | `errors` | errors that several features return |
 //! | `reports` | reports of spam (XEP-0377), for blocking |
 //! | `stages` | the ordered list of stages that a stanza passes through |
 //! | [`settings`] | settings of the features |
@@ -19,7 +18,6 @@ mod contact;
 mod contact_addresses;
 mod devices;
 mod disco;
-mod errors;
 mod external_services;
 mod files;
 mod greetings;
@@ -33,7 +31,6 @@ mod outage_status;
 mod ping;
 mod presence;
 mod private;
-mod push;
 mod registration;
 mod reports;
 mod roster;
@@ -52,7 +49,7 @@ mod version;
 use std::sync::Arc;
 
 use auth::Authenticator;
-use router::Feature;
+use router::{Feature, errors};
 
 pub use self::{files::UploadService, jobs::jobs};
 pub use archive::RoomArchives;
@@ -70,8 +67,6 @@ pub const LIMITS: &[&limits::Limit] = &[
     &devices::UNWRITTEN,
     &contact::requests::REQUESTS,
     &offline::STORED,
-    &push::OF_STRANGERS,
-    &push::TASKS,
     &archive::query::READS,
     &archive::quota::ACCOUNT_BYTES,
     &archive::quota::ROOM_BYTES,
@@ -99,6 +94,7 @@ fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
 #[must_use]
 pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dyn Feature>> {
     let pubsub = publish_subscribe(settings);
+    let push_settings = settings.clone();
     let quota = Arc::default();
     vec![
         Arc::new(sanitize::Sanitize),
@@ -114,7 +110,7 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
         archive::Archives::new(settings),
         Arc::new(carbons::Carbons),
         Arc::new(offline_retrieval::OfflineRetrieval::new(quota)),
-        push::Push::new(settings),
+        push::Notifications::new(move || push_settings.load().push.clone()),
         Arc::new(stanza_ids::StanzaIds),
         Arc::new(disco::Disco),
         Arc::new(caps::Caps),

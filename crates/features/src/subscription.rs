@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ::push::Devices;
 use auth::InvitationToken;
 use protocol::{Condition, Element, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::pre_auth};
 use router::{
@@ -442,11 +443,13 @@ fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza)
 /// Wakes the devices that do not get a request, because they have no available session.
 fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     let (here, elsewhere) = (available(cx, &account.jid), cx.remote_sessions(&account.jid));
-    cx.wake_devices(account, stanza, |resource| {
-        let mut elsewhere = elsewhere.iter().filter(|entry| entry.priority.is_some());
-        here.iter().any(|session| session.resource() == resource)
-            || elsewhere.any(|entry| entry.jid.resource() == Some(resource))
-    });
+    Devices::of(cx.router())
+        .waker
+        .wake_devices(cx.router(), account, stanza, |resource| {
+            let mut elsewhere = elsewhere.iter().filter(|entry| entry.priority.is_some());
+            here.iter().any(|session| session.resource() == resource)
+                || elsewhere.any(|entry| entry.jid.resource() == Some(resource))
+        });
 }
 
 fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {

@@ -11,6 +11,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         c2s::LIMITS,
         router::LIMITS,
         antispam::LIMITS,
+        push::LIMITS,
         features::LIMITS,
         muc::LIMITS,
         pubsub::LIMITS,

@@ -1,6 +1,7 @@
 //! Local accounts, with their rosters and block lists in memory.
 
 mod profile;
+mod registrations;
 mod young;
 
 use std::{
@@ -21,7 +22,6 @@ use storage::{
 use tokio::sync::{Notify, OnceCell};
 
 use crate::{
-    absent_members::RegisteredRooms,
     correspondents::Correspondents,
     database_timeout::within_timeout,
     in_flight::InFlight,
@@ -30,6 +30,7 @@ use crate::{
 };
 
 pub use profile::{Blocked, Contacts, Profile};
+pub use registrations::RegisteredRooms;
 pub use young::YoungLimits;
 
 /// An account of this server. All its sessions share one value.
@@ -51,7 +52,7 @@ pub struct Account {
     /// Addresses that the user has written to. Those of the database are added with the profile.
     pub(crate) correspondents: Arc<Correspondents>,
     /// Rooms elsewhere that send their messages while the user is absent. They are read with the profile.
-    pub(crate) registered_rooms: RegisteredRooms,
+    pub registered_rooms: RegisteredRooms,
     /// Allows one change at a time, so that memory and database change in the same order.
     changing: tokio::sync::Mutex<()>,
     /// Number of changes reported by other nodes, and its value when the profile was last read. It is noted before the
@@ -413,7 +414,7 @@ impl Account {
     }
 
     /// Changes the push registrations: in the database by `change`, and then in memory. Returns whether they differ now.
-    pub(crate) async fn change_push(
+    pub async fn change_push(
         &self,
         storage: &Storage,
         change: impl Future<Output = Result<(), StorageError>>,
@@ -433,7 +434,7 @@ impl Account {
     }
 
     /// Runs a change of data that is read with the profile, and informs other nodes.
-    pub(crate) async fn change_profile(
+    pub async fn change_profile(
         &self,
         change: impl Future<Output = Result<(), StorageError>>,
     ) -> Result<(), StorageError> {
@@ -525,5 +526,11 @@ impl Account {
     /// becomes available. Without the lock messages could be missed or change their order.
     pub async fn delivery_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.delivery_lock.lock().await
+    }
+
+    /// Rows that were sent to `node` and that it has not released, in order.
+    #[must_use]
+    pub fn rows_sent_to(&self, node: u64) -> Vec<LogId> {
+        self.in_flight.sent_to(node)
     }
 }

@@ -194,7 +194,7 @@ impl Accounts {
     }
 
     /// The account with this bare JID, if it is in memory.
-    pub(crate) fn cached(&self, bare: &str) -> Option<Arc<Account>> {
+    pub fn cached(&self, bare: &str) -> Option<Arc<Account>> {
         self.cached.lock().get(bare)
     }
 

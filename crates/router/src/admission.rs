@@ -64,10 +64,7 @@ impl Router {
     /// Like [`Self::admit`], for a stanza that may be a message of a room. A client cannot see that it has missed one. So it
     /// leaves the room, and is told why. It can enter again, and read the room's archive.
     pub(crate) fn admit_or_leave(self: &Arc<Self>, session: &Session, stanza: &Stanza) -> FilterResult {
-        self.note_room_viewers(session, stanza);
-        // The connection of a phone may be dead long before that is noticed.
-        let is_behind = session.has_push() && !session.inbox.is_nearly_empty(stanza.size());
-        if is_behind && crate::sleep::is_of_no_use_later(stanza) || !session.note_history(stanza) {
+        if !self.device_hooks.is_wanted(session, stanza) {
             return FilterResult::Drop;
         }
         let decision = self.admit(session, stanza);

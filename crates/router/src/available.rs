@@ -64,7 +64,7 @@ impl Router {
             }
         }
         if before.is_none() && session.has_push() {
-            Box::pin(self.read_kept(session)).await;
+            self.device_hooks.session_available(self, session).await;
         }
         if before.is_none() {
             self.abuse_control.review_held(self, &session.account).await;

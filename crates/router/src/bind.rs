@@ -110,7 +110,7 @@ impl Router {
     ///
     /// # Errors
     /// `conflict` if another session has its full JID, and those of [`Self::bind`].
-    pub(crate) async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
+    pub async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
         let mut binding = Binding::new(self, session.clone());
         match binding.reserve(usize::MAX).await {
             Ok(_) => binding.is_bound = true,

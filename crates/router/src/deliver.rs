@@ -85,7 +85,7 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     match (outcome, account) {
         (DeliveryOutcome::Done, None) => Ok(()),
         (DeliveryOutcome::Done, Some(account)) => {
-            router.wake_unreached(flow, &account);
+            flow.finish_delivery(router, &account);
             Ok(())
         }
         // The row makes it an offline message already.
@@ -94,7 +94,7 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
             router.storage().log().publish(router.offline_event(&flow.stanza, row));
             account.in_flight().abandon(row);
             account.mark_waiting(row);
-            router.wake_unreached(flow, &account);
+            flow.finish_delivery(router, &account);
             router.replay_again(&account).await;
             Ok(())
         }
@@ -181,18 +181,8 @@ async fn store_undelivered(
     if let Some(account) = account {
         router.copy_waiting(flow, &account, row).await;
         if row.is_some() {
-            if flow.unreached.is_none() && flow.hops == 0 {
-                let has_none = account.push_devices(|_| true).is_empty();
-                router.tracer.trace_flow(
-                    flow,
-                    if has_none {
-                        Step::NoPushService
-                    } else {
-                        Step::NoPushForKind
-                    },
-                );
-            }
-            router.wake_unreached(flow, &account);
+            router.device_hooks.stored_offline(flow, &account);
+            flow.finish_delivery(router, &account);
         }
     }
     Ok(())

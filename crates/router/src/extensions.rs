@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{AbuseControl, Blocklist, Feature, Stage};
+use crate::{AbuseControl, Blocklist, DeviceHooks, Feature, Hibernation, Stage};
 
 /// The second argument of [`Router::new`](crate::Router::new).
 pub struct Extensions {
@@ -14,4 +14,8 @@ pub struct Extensions {
     pub abuse_control: Arc<dyn AbuseControl>,
     /// The server's block list.
     pub blocklist: Arc<dyn Blocklist>,
+    /// Tracks what each device has received.
+    pub device_hooks: Arc<dyn DeviceHooks>,
+    /// Keeps the sessions of disconnected devices.
+    pub hibernation: Arc<dyn Hibernation>,
 }

@@ -122,7 +122,7 @@ impl Features {
     }
 
     /// The features behind the ports.
-    pub(crate) fn ports(&self) -> &Ports {
+    pub fn ports(&self) -> &Ports {
         &self.ports
     }
 

@@ -8,7 +8,7 @@ use std::sync::{
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, Kind, Stanza};
 
-use crate::{Account, AckGuard, Context, Session, To, pending_acks::StanzaNumber, push::Unreached};
+use crate::{Account, AckGuard, Context, DeliveryObserver, Router, Session, To, pending_acks::StanzaNumber};
 
 /// A stanza on its way through this server.
 pub struct Flow<'a> {
@@ -48,8 +48,8 @@ pub struct Flow<'a> {
     pub held_id: Option<storage::LogId>,
     /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
     pub(crate) fingerprint: Option<u64>,
-    /// Devices with push whose sessions have not got the message so far.
-    pub(crate) unreached: Option<Box<Unreached>>,
+    /// Learns which sessions get the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set it.
+    pub observer: Option<Box<dyn DeliveryObserver>>,
     /// The trace of the stanza, once it is known.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
@@ -85,7 +85,7 @@ impl<'a> Flow<'a> {
             held_id: None,
             trace: None,
             fingerprint: None,
-            unreached: None,
+            observer: None,
             effects: Vec::new(),
             locks: Vec::new(),
         }
@@ -169,6 +169,20 @@ impl<'a> Flow<'a> {
             sender.inbox.notify();
         }
     }
+
+    /// Tells the observer that the session with this full JID gets the message.
+    pub(crate) fn note_reached(&mut self, session: &Jid) {
+        if let Some(observer) = &mut self.observer {
+            observer.reached(session);
+        }
+    }
+
+    /// Tells the observer that the message is delivered or stored.
+    pub(crate) fn finish_delivery(&mut self, router: &Arc<Router>, account: &Arc<Account>) {
+        if let Some(observer) = self.observer.take() {
+            observer.finished(router, account);
+        }
+    }
 }
 
 /// A message that no session takes.
@@ -182,7 +196,7 @@ pub struct UndeliveredMessage {
     /// that did not take it.
     pub is_counted: bool,
     /// Whether it still needs its event `message.sent`.
-    pub(crate) is_new: bool,
+    pub is_new: bool,
 }
 
 /// An IQ request for a feature.

@@ -253,7 +253,7 @@ impl Inbox {
     }
 
     /// Whether the session has ended or was told to close.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.state.lock().is_closed
     }
 

@@ -115,7 +115,7 @@ fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Acc
 }
 
 /// Whether a sender is neither trusted, nor a contact, nor a user of the recipient's host.
-pub(crate) fn is_unusual_sender(trust: Trust, from: &Jid, to: &Jid) -> bool {
+pub fn is_unusual_sender(trust: Trust, from: &Jid, to: &Jid) -> bool {
     trust == Trust::RemoteStranger || trust == Trust::LocalStranger && from.domain() != to.domain()
 }
 

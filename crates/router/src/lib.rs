@@ -14,14 +14,13 @@
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
-//! | messages of rooms for members who are absent | `absent_members` |
 //! | contacts and strangers | `trust` |
 //! | author, recipient and visible text, for all content barriers | `view`; requested events and results: `solicited` |
 //! | rules and hooks | `policy`; for PubSub notifications: `published` |
 //! | addresses that users have written to | `correspondents` |
 //! | room for strangers and contacts in the inbox of a session | `admission` |
 //! | which messages are stored, archived and copied | `message_rules` |
-//! | devices that a stanza wakes | `push` |
+//! | interfaces to push and hibernation | `devices`, `hibernation`; what a user must see: `attention` |
 //! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
 //! | presence | `presence` |
 //! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
@@ -30,7 +29,6 @@
 //! | keeping in-memory copies in line with the database | `resync` |
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |
-//! | sessions of phones that have no connection for days | `sleep` |
 //! | live sessions | `session_table`, `directory`, `session`, `session_stats`, `stanza_capture`, `recent_recipients` |
 //! | the way of each message, for operators | `trace` |
 //! | the archive of a host that users cannot evade | `compliance` |
@@ -45,12 +43,12 @@
 //! A [`Feature`] filters stanzas and answers requests; a [`Service`] receives all stanzas for a domain. Both act
 //! through their [`Context`].
 
-mod absent_members;
 mod abuse;
 mod account;
 mod accounts;
 mod admission;
 mod archive_reads;
+mod attention;
 mod audience;
 mod available;
 mod bind;
@@ -63,12 +61,15 @@ mod correspondents;
 mod database_timeout;
 mod delay;
 mod deliver;
+mod devices;
 mod directory;
+pub mod errors;
 mod extensions;
 mod feature;
 mod features;
 mod filter;
 mod flow;
+mod hibernation;
 mod hosts;
 mod in_flight;
 mod inbox;
@@ -88,7 +89,6 @@ mod policy;
 mod ports;
 mod presence;
 mod published;
-mod push;
 mod recent_recipients;
 mod recipients;
 mod removal;
@@ -102,7 +102,6 @@ mod session_stats;
 mod session_table;
 mod settings;
 mod sharing;
-mod sleep;
 mod slow_stanzas;
 mod solicited;
 mod stage;
@@ -121,53 +120,56 @@ use stage::Pipeline;
 use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
-pub use account::{Account, Blocked, Contacts, Profile, PushLock, YoungLimits};
+pub use account::{Account, Blocked, Contacts, Profile, PushLock, RegisteredRooms, YoungLimits};
 pub use accounts::Accounts;
 pub use admission::removed_from_room;
 pub use async_trait::async_trait;
+pub use attention::{is_history, must_see};
 pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use core_components::Core;
 pub use database_timeout::{unavailable, within_timeout};
 pub use delay::add_delay;
+pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
 pub use directory::{Directory, Sessions};
 pub use extensions::Extensions;
 pub use feature::{Answer, Disco, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
+pub use hibernation::{HibernatedSession, Hibernation, LostStream, SleepEvent, SleepingStream};
 pub use hosts::Hosts;
 pub use inbox::{
     Delivery, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEvent, InboxPermit, Refused, Waiting,
     slow_reader,
 };
-pub use iq::UNGUESSABLE_RESOURCE;
+pub use iq::{UNGUESSABLE_RESOURCE, is_unusual_sender};
 pub use message_events::{content_of, is_news};
-pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
+pub use message_rules::{has_readable_content, is_transient, should_archive, should_copy, should_store};
 pub use message_store::read_stored;
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, AskError, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
-    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, Standalone, Streams, TransferError, WorkGuard,
+    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
+    TransferError, TransferredSession, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use policy::Policy;
-pub use ports::{Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
+pub use ports::{Alert, Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
 pub use protocol::xep::Xep;
-pub use push::{Alert, must_see};
+pub use recent_recipients::RecentRecipients;
 pub use recipients::NewRecipients;
 pub use resync::{Holder, Resync, Stale};
 pub use sender_queues::SenderQueues;
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
-pub use session::{ClientInfo, ClientTls, Session};
+pub use session::{ClientInfo, ClientTls, EnteredRoom, Session, Standing};
 pub use session_stats::{Acks, SessionStats, Traffic};
 pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, Sharing, SharingChange, SharingIndex, View};
-pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
 pub use solicited::is_solicited;
 pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
@@ -197,9 +199,6 @@ pub const LIMITS: &[&limits::Limit] = &[
     &correspondents::UNWRITTEN,
     &trace::SHARES,
     &trace::UNWRITTEN,
-    &sleep::BACKLOG,
-    &sleep::KEPT,
-    &sleep::UNWRITTEN,
 ];
 
 /// Size at which a list is cut if it goes to another server, in bytes. Some servers close the stream for a stanza of more
@@ -231,7 +230,8 @@ pub struct Router {
     recently_recorded: compliance::Recent,
     recorded_replays: compliance::Replays,
     hook_queues: published::HookQueues,
-    sleep: sleep::Sleep,
+    device_hooks: Arc<dyn DeviceHooks>,
+    hibernation: Arc<dyn Hibernation>,
     new_correspondents: limits::Batcher<storage::Correspondent>,
     settings: Settings,
     /// Whether the message log could be read at the last attempt.
@@ -274,7 +274,8 @@ impl Router {
             recently_recorded: compliance::Recent::default(),
             recorded_replays: compliance::Replays::default(),
             hook_queues: published::HookQueues::default(),
-            sleep: sleep::Sleep::default(),
+            device_hooks: extensions.device_hooks,
+            hibernation: extensions.hibernation,
             new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
             is_log_readable: AtomicBool::new(true),
         })
@@ -359,7 +360,7 @@ impl Router {
     }
 
     /// Like [`Self::context`], with the [initiator](Flow::initiator) of the stanzas that it sends.
-    pub(crate) fn context_for(self: &Arc<Self>, initiator: Option<Jid>) -> Context {
+    pub fn context_for(self: &Arc<Self>, initiator: Option<Jid>) -> Context {
         let router = self.clone();
         Context { router, initiator }
     }
@@ -377,7 +378,7 @@ impl Router {
     }
 
     /// Other nodes and their sessions.
-    pub(crate) fn cluster_state(&self) -> &Arc<ClusterState> {
+    pub fn cluster_state(&self) -> &Arc<ClusterState> {
         &self.cluster_state
     }
 

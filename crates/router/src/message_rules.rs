@@ -45,7 +45,7 @@ pub fn should_archive(stanza: &Stanza) -> bool {
 
 /// Whether the account's other clients get a copy of a message (XEP-0280 §6.1). Errors have a rule of their own
 /// (`carbons`).
-pub(crate) fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
+pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
     let is_chat = match stanza.kind {
         Kind::Message(MessageType::Chat) => true,
         Kind::Message(MessageType::Normal) => false,

@@ -110,7 +110,7 @@ pub(crate) fn not_queued(error: &StorageError) -> StanzaError {
 
 impl Router {
     /// Whether a message comes into the archive of an account that has received or sent it.
-    pub(crate) fn is_archived(&self, account: &Account, stanza: &Stanza, direction: LogDirection) -> bool {
+    pub fn is_archived(&self, account: &Account, stanza: &Stanza, direction: LogDirection) -> bool {
         let archive = self
             .features()
             .ports()

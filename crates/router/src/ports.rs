@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogDirection, LogId, PushService};
 
-use crate::{Account, Alert, Context, FilterResult, Flow, Policy, ReplayEnd, Session, UndeliveredMessage};
+use crate::{Account, Context, FilterResult, Flow, Policy, ReplayEnd, Session, Trust, UndeliveredMessage};
 
 /// The features behind the ports. A later feature replaces an earlier one.
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub struct Ports {
 
 impl Ports {
     /// The handler for presence of this type. Errors go straight to their recipient.
-    pub(crate) fn handler_of(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
+    pub fn handler_of(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
         match kind {
             PresenceType::Available | PresenceType::Unavailable | PresenceType::Probe => self.presence.as_deref(),
             PresenceType::Error => None,
@@ -115,4 +115,21 @@ pub type Expanded = Box<dyn Iterator<Item = Stanza> + Send>;
 pub trait Push: Send + Sync {
     /// These devices of an account have not got, or not acknowledged in time, what their user must see.
     fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert);
+}
+
+/// A stanza that its user must see, as far as a push notification needs it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Alert {
+    /// Number of stanzas that it stands for. The other fields describe the last one.
+    pub count: u32,
+    /// Address that the stanza has come from.
+    pub from: Option<Jid>,
+    /// The party behind it: see [`TrustPolicy::sender_of`](crate::TrustPolicy::sender_of).
+    pub author: Jid,
+    /// How the author stands to the account.
+    pub trust: Trust,
+    /// Beginning of its body.
+    pub text: Option<String>,
+    /// Handle for recording what becomes of the notification.
+    pub trace: crate::Trace,
 }

@@ -51,13 +51,13 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     }
     for session in &sessions {
         let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
-        let has_entered = session.jid == *to && router.note_room_presence(session, &flow.stanza);
+        let has_entered = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
         if is_meant && router.admit(session, &flow.stanza).is_continue() {
-            router.note_room_viewers(session, &flow.stanza);
+            router.device_hooks.presence_admitted(session, &flow.stanza);
             router.forwarder.send_to_session(session, flow.stanza.clone());
         }
         if has_entered {
-            router.send_kept(session);
+            router.device_hooks.room_entered(router, session);
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ const SET_BYTES_MAX: usize = 64 * 1024;
 
 /// Bare JIDs that a client has written to. When `recent` is full, it becomes `older`.
 #[derive(Debug, Default)]
-pub(crate) struct RecentRecipients {
+pub struct RecentRecipients {
     recent: HashSet<Jid>,
     /// Size of the addresses in `recent`.
     recent_bytes: usize,
@@ -20,7 +20,7 @@ pub(crate) struct RecentRecipients {
 
 impl RecentRecipients {
     /// Adds a recipient, and forgets the oldest ones if there are too many.
-    pub(crate) fn add(&mut self, to: &Jid) {
+    pub fn add(&mut self, to: &Jid) {
         if self.recent.contains(to.bare_str()) {
             return;
         }
@@ -33,7 +33,7 @@ impl RecentRecipients {
     }
 
     /// Removes a recipient.
-    pub(crate) fn remove(&mut self, to: &Jid) {
+    pub fn remove(&mut self, to: &Jid) {
         if self.recent.remove(to.bare_str()) {
             self.recent_bytes -= to.bare_str().len();
         }
@@ -41,7 +41,7 @@ impl RecentRecipients {
     }
 
     /// Whether the client has written to this address, with any resource.
-    pub(crate) fn contains(&self, other: &Jid) -> bool {
+    pub fn contains(&self, other: &Jid) -> bool {
         self.recent.contains(other.bare_str()) || self.older.contains(other.bare_str())
     }
 

@@ -84,11 +84,11 @@ impl Router {
         match (handler, flow.sender) {
             (Some(feature), Some(sender)) => {
                 let cx = self.context_for(flow.initiator().cloned());
-                self.note_sent_presence(sender, &flow.stanza);
+                self.device_hooks.presence_sending(sender, &flow.stanza);
                 let outcome = feature.presence_sent(&cx, sender, flow.stanza.clone()).await;
                 match outcome {
-                    Ok(()) => self.update_record(sender),
-                    Err(_) => self.note_refused_presence(sender, &flow.stanza),
+                    Ok(()) => self.device_hooks.session_changed(self, sender),
+                    Err(_) => self.device_hooks.presence_refused(sender, &flow.stanza),
                 }
                 outcome
             }

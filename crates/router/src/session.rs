@@ -2,6 +2,7 @@
 //! `c2s`.
 
 mod presence;
+mod rooms;
 mod start;
 
 use std::{
@@ -9,7 +10,7 @@ use std::{
     collections::{BTreeSet, HashMap},
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU32, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -21,15 +22,15 @@ use storage::{AccountAccess, LogId};
 use tokio::sync::Notify;
 
 use crate::{
-    Account, Inbox, PendingAcks, SessionEntry, SessionStats, StanzaCapture,
+    Account, DeviceState, Inbox, PendingAcks, SessionEntry, SessionStats, StanzaCapture,
     archive_reads::ArchiveReads,
     carbons::CopiedMessages,
     peers::{Backlog, ClusterState, SessionSnapshot, frame},
-    push::Unconfirmed,
     recent_recipients::RecentRecipients,
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
+pub use rooms::{EnteredRoom, Standing};
 
 /// A live session: a bound resource whose stream is open or can be resumed.
 #[derive(Debug)]
@@ -51,9 +52,8 @@ pub struct Session {
     pub pending_acks: PendingAcks,
     /// Stanzas of the client that wait for the database.
     pub(crate) slow_stanzas: SlowStanzas,
-    /// Stanzas that wake the device unless its client acknowledges them.
-    pub(crate) unconfirmed: Unconfirmed,
-    pub(crate) sleep: crate::sleep::SleepState,
+    /// Created on first use: see [`Session::device_state`].
+    pub(crate) device: OnceLock<Box<dyn DeviceState>>,
     /// Traffic and state of the stream.
     pub stats: SessionStats,
     /// Recording of the session's stanzas, while an administrator inspects it.
@@ -170,8 +170,7 @@ impl Session {
             backlog: Backlog::default(),
             pending_acks: PendingAcks::default(),
             slow_stanzas: SlowStanzas::default(),
-            unconfirmed: Unconfirmed::default(),
-            sleep: crate::sleep::SleepState::default(),
+            device: OnceLock::new(),
             stats: SessionStats::default(),
             capture: StanzaCapture::default(),
             priority: AtomicI16::new(UNAVAILABLE),
@@ -241,7 +240,7 @@ impl Session {
     }
 
     /// The session's entry in the tables of other nodes.
-    pub(crate) fn entry(&self) -> SessionEntry {
+    pub fn entry(&self) -> SessionEntry {
         SessionEntry {
             jid: self.jid.clone(),
             node: self.cluster_state.me(),
@@ -301,7 +300,7 @@ impl Session {
     }
 
     /// Presence and flags of the session, for the node that takes it over.
-    pub(crate) fn snapshot(&self) -> SessionSnapshot {
+    pub fn snapshot(&self) -> SessionSnapshot {
         SessionSnapshot {
             presence: self.presence().map(|presence| frame::bytes(&presence)),
             directed: self
@@ -316,7 +315,7 @@ impl Session {
     }
 
     /// Restores a session from another node, before it is published. `entry` is its entry on that node.
-    pub(crate) fn restore(&self, entry: &SessionEntry, snapshot: SessionSnapshot) {
+    pub fn restore(&self, entry: &SessionEntry, snapshot: SessionSnapshot) {
         self.has_been_available
             .store(entry.has_been_available, Ordering::Release);
         self.is_interested.store(entry.is_interested, Ordering::Release);
@@ -363,7 +362,9 @@ impl Session {
     /// Records that the client has a connection: a new one, or one that continues its stream.
     pub fn set_connected(&self) {
         self.stats.set_connected(true);
-        self.unconfirmed.reconnect();
+        if let Some(device) = self.device.get() {
+            device.reconnected();
+        }
         self.account.in_flight().reconnect(self.generation);
         self.inbox.set_away(false);
     }

@@ -25,7 +25,7 @@ impl Router {
     pub fn on_disconnected(self: &Arc<Self>, session: &Session) {
         session.stats.set_connected(false);
         session.inbox.set_away(true);
-        self.wake_unconfirmed(session);
+        self.device_hooks.disconnected(self, session);
         let account = &session.account;
         for (row, origins) in account.in_flight().disconnect(session.generation) {
             self.forwarder
@@ -72,7 +72,7 @@ impl Router {
         // A client that logs in now gets them in order, too.
         self.on_disconnected(session);
         let cx = self.context_for(Some(session.account.jid.clone()));
-        let goes_on = self.end_or_keep_record(session);
+        let goes_on = self.device_hooks.session_ending(self, session);
         cx.publish_left_behind(session, waiting.iter().filter(|_| !goes_on));
         for feature in self.features().iter().filter(|_| !goes_on) {
             feature.session_ended(&cx, session).await;
@@ -112,7 +112,8 @@ impl Router {
         self.replay_again(&session.account).await;
     }
 
-    pub(crate) async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
+    /// Reroutes or bounces stanzas that a session will never deliver and that are not in the message log.
+    pub async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
         for (count, stanza) in stanzas.into_iter().enumerate() {
             self.redirect(ended, stanza).await;
             if count % REDIRECT_BATCH == REDIRECT_BATCH - 1 {

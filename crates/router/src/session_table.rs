@@ -9,6 +9,7 @@ use std::{
 };
 
 use protocol::{Jid, StreamError};
+use smallvec::SmallVec;
 
 use crate::{
     Account, ClientInfo, Directory, Inbox, Session,
@@ -51,7 +52,7 @@ impl SessionTable {
     }
 
     /// Creates a session with an empty inbox. It is not in the table until it is bound.
-    pub(crate) fn new_session(&self, jid: Jid, account: &Arc<Account>, client: ClientInfo) -> Arc<Session> {
+    pub fn new_session(&self, jid: Jid, account: &Arc<Account>, client: ClientInfo) -> Arc<Session> {
         let inbox = Inbox::new(self.inbox_stanzas);
         Session::new(
             self.next_generation(),
@@ -157,5 +158,17 @@ impl SessionTable {
         } else if session.entry() != *entry {
             self.cluster_state.peers().update(session.entry());
         }
+    }
+
+    /// Like [`Self::remote_sessions`], but does not allocate for a single session.
+    #[must_use]
+    pub fn remote_entries(&self, account: &Jid) -> SmallVec<[Arc<SessionEntry>; 1]> {
+        self.cluster_state.remote_sessions.of(account.bare_str())
+    }
+
+    /// The session with this full JID on another node.
+    #[must_use]
+    pub fn find_remote(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
+        self.cluster_state.remote_sessions.find(full)
     }
 }

@@ -172,7 +172,7 @@ impl Router {
     /// # Errors
     ///
     /// If the database is unavailable, or a stage rejects the stanza.
-    pub(crate) async fn filter_received(
+    pub async fn filter_received(
         self: &Arc<Self>,
         flow: &mut Flow<'_>,
         account: &Arc<Account>,

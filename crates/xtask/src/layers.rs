@@ -41,6 +41,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("component", Layer(4)),
     ("proxy65", Layer(4)),
     ("antispam", Layer(4)),
+    ("push", Layer(4)),
     ("muc", Layer(4)),
     ("pubsub", Layer(4)),
     ("backup", Layer(4)),

@@ -163,7 +163,7 @@ impl Negotiation {
             // Without its push registration the sleeping session ends.
             let (router, session) = (self.server.router.clone(), bound.session.clone());
             tokio::spawn(async move {
-                if let Err(error) = router.assign_push(&session, Some(&former)).await {
+                if let Err(error) = router.hibernation().assign_push(&router, &session, Some(&former)).await {
                     tracing::warn!(target: "c2s", %error, "could not move a push registration to a new session");
                 }
             });

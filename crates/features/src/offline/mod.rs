@@ -6,6 +6,7 @@ mod quota;
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
+use push::note_replayed;
 use router::{
     Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Ports,
     ReplayEnd, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
@@ -310,7 +311,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         session.release_message(row.id);
         return SendResult::Skipped;
     }
-    session.note_replayed(&stanza);
+    note_replayed(session, &stanza);
     match session.inbox.push_stored(Delivery::stored(stanza, row.id)) {
         Ok(()) => {
             session.mark_seen(row.id);

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use antispam::{Antispam, Quarantine, RemoteRates, Senders, ServerBlocklist, Strangers, YoungQuotas};
+use push::{AbsentMembers, Devices, Waker};
 use router::{
     Core, Extensions, Feature,
     Point::{ClientIq, Deliver, Dispatch, FromClient, FromServer, Message, Presence, Routed, Subscription, ToAccount},
@@ -16,6 +17,7 @@ use storage::{Host, Storage};
 #[must_use]
 pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let antispam = Antispam::new(core);
+    let devices = Devices::new(core);
 
     let stages = vec![
         // The self-test must leave no record, so it comes first.
@@ -29,7 +31,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::new(FromClient, builtin::remember_recipient),
         // Each copy starts again at the top.
         Stage::new(FromClient, builtin::expand_multicast),
-        Stage::new(FromClient, Router::track_registration),
+        Stage::of(FromClient, &devices.absent_members, AbsentMembers::track_registration),
         Stage::new(FromClient, builtin::remember_correspondent),
         Stage::new(FromClient, Router::archive_sent),
         Stage::new(FromClient, builtin::archive_and_copy),
@@ -46,12 +48,12 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::new(ToAccount, builtin::recipient_filters),
         Stage::of(Message, &antispam.strangers, Strangers::screen_message),
         Stage::new(Message, Router::archive_received),
-        Stage::new(Message, Router::take_room_message),
+        Stage::of(Message, &devices.absent_members, AbsentMembers::take_room_message),
         Stage::of(Presence, &antispam.strangers, Strangers::screen_presence),
         Stage::of(Subscription, &antispam.strangers, Strangers::screen_subscription),
         Stage::new(Subscription, Router::archive_received),
-        Stage::new(ClientIq, Router::track_form),
-        Stage::new(Deliver, Router::select_devices),
+        Stage::of(ClientIq, &devices.absent_members, AbsentMembers::track_form),
+        Stage::of(Deliver, &devices.waker, Waker::select_devices),
         // Back on the side of the sending client.
         Stage::of(Routed, &antispam.quarantine, Quarantine::release_for_contacts),
     ];
@@ -61,6 +63,8 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         stages,
         blocklist: antispam.blocklist.clone(),
         abuse_control: antispam,
+        hibernation: devices.clone(),
+        device_hooks: devices,
     }
 }
 

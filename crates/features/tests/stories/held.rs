@@ -9,6 +9,7 @@ use std::sync::{
 
 use antispam::{Antispam, Released};
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
+use push::Devices;
 use router::{Account, Alert, Context, Feature, Flow, Ports, Service, async_trait};
 use storage::{
     PushDevice, PushService,
@@ -279,9 +280,9 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
     let services = storage.push_services();
     let device = PushDevice::default();
     let enable = services.enable(id, "push.example", "n", &device, None);
-    harness
-        .router
-        .change_push(&*harness.account(JULIET).await, enable)
+    Devices::of(&harness.router)
+        .registrations
+        .change_push(&harness.router, &*harness.account(JULIET).await, enable)
         .await
         .unwrap();
     let is_archived = async || {

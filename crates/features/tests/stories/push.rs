@@ -4,6 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use features::{PushSettings, PushText, Settings};
 use protocol::{Condition, Element, Stanza, xep::data_forms::Form};
+use push::Devices;
 use router::Router;
 use storage::{PushDevice, PushService, PushServices};
 use testkit::{
@@ -300,7 +301,10 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
         // An earlier version has stored it.
         let device = PushDevice::default();
         let stored = services.enable(account.id, service, "n", &device, None);
-        let stored = harness.router.change_push(&account, stored).await;
+        let stored = Devices::of(&harness.router)
+            .registrations
+            .change_push(&harness.router, &account, stored)
+            .await;
         stored.expect("the database answers");
     }
     juliet.leaves().await;

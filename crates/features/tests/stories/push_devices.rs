@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::Stanza;
+use push::Devices;
 use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream, Ports};
 use storage::PushService;
 use testkit::{
@@ -383,7 +384,9 @@ async fn own_messages_history_and_moderation_wake_nobody() {
         assert_eq!(story.woken().len(), usize::from(wakes), "{from} {inside}");
         let missed = format!("<message type='groupchat' from='{ROOM}{from}'>{inside}</message>");
         let missed = Stanza::parse(missed.as_bytes()).unwrap();
-        story.harness.router.wake_session(&phone.session, &missed);
+        Devices::of(&story.harness.router)
+            .waker
+            .wake_session(&story.harness.router, &phone.session, &missed);
         assert_eq!(story.woken().len(), usize::from(wakes_if_missed), "{from} {inside}");
     }
 }
@@ -446,7 +449,7 @@ async fn the_trace_of_a_missed_message_says_that_the_sleeping_phone_will_find_it
         unacked: Vec::new(),
         resume_time: Duration::ZERO,
     };
-    let sleeper = router.fall_asleep(&phone.session, stream).await;
+    let sleeper = router.hibernation().fall_asleep(router, &phone.session, stream).await;
     sleeper.run([Delivery::new(message)].into()).await;
     assert_eq!(
         ways(router, ROOM, JULIET).await,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ::cluster::Cluster;
 use ops::cluster::History;
+use push::Devices;
 use tokio::sync::watch;
 use transport::ConnectionLimiter;
 
@@ -45,7 +46,7 @@ impl Node {
         let waits = Arc::<Waits>::default();
         let metrics = NodeMetrics::new(&xmpp.router, &host, limiter, &waits);
         let options = cluster::options(config, &store.data_dir)?;
-        xmpp.router.set_server_key(&options.server_key);
+        Devices::of(&xmpp.router).records.set_server_key(&options.server_key);
         let history = History::new(store.storage.clone(), options.server_key.clone());
         let services = cluster::services(
             &host,

@@ -10,6 +10,7 @@ use config::DataDir;
 use monitoring::Exporter;
 use ops::{Services, certificates::Vault, logins::Setup, sessions::LocalSessions};
 use proxy65::Proxy;
+use push::Devices;
 use rustls::ServerConfig;
 use sealing::{KeyStatus, KeyWatch};
 use tokio::{net::TcpListener, sync::Notify};
@@ -436,7 +437,8 @@ impl Startup<'_> {
 
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
         background.spawn_until_stopped(router::Resync::follow(xmpp.router.context()));
-        background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
+        let router = Arc::clone(&xmpp.router);
+        background.spawn_until_stopped(async move { Devices::of(&router).hibernator.adopt_sessions(&router).await });
         let router = Arc::clone(&xmpp.router);
         background.spawn_until_stopped(async move { Antispam::of(&router).blocklist.follow(&router).await });
         background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));

@@ -65,7 +65,7 @@ impl Delivery {
     }
 
     /// The ID that keeps the stanza's time and position if it is stored later.
-    pub(crate) fn storable_id(&self, clock: &ServerClock) -> LogId {
+    pub fn storable_id(&self, clock: &ServerClock) -> LogId {
         if self.has_system_time {
             clock.end_id_at(storage::time(self.sent_at(clock)))
         } else {

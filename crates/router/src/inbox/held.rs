@@ -147,7 +147,7 @@ impl Inbox {
     }
 
     /// Sets whether the session sleeps.
-    pub(crate) fn set_asleep(&self, is_asleep: bool) {
+    pub fn set_asleep(&self, is_asleep: bool) {
         let mut state = self.state.lock();
         state.held.is_asleep = is_asleep;
         self.release_held(state);

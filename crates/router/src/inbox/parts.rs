@@ -29,7 +29,7 @@ pub(crate) struct Part {
 
 impl Inbox {
     /// Whether there is room for anybody's stanza of this size in bytes. Takes no lock.
-    pub(crate) fn is_nearly_empty(&self, bytes: usize) -> bool {
+    pub fn is_nearly_empty(&self, bytes: usize) -> bool {
         let stanzas = self.state.stanzas.load(Ordering::Relaxed);
         let bytes = bytes + self.state.bytes.load(Ordering::Relaxed);
         stanzas == 0 || stanzas < self.capacity / 8 && bytes < INBOX_BYTES_OWN / 8

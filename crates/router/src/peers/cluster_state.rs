@@ -123,7 +123,8 @@ impl ClusterState {
         (!self.is_standalone()).then(|| self.remote_sessions.routing_guard(bare))
     }
 
-    pub(crate) fn is_standalone(&self) -> bool {
+    /// Whether this server is in no cluster.
+    pub fn is_standalone(&self) -> bool {
         self.peers.load().is_standalone()
     }
 
@@ -319,7 +320,7 @@ impl ClusterState {
     }
 
     /// Runs a task that only [`crate::Router::settled`] waits for.
-    pub(crate) fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
         let guard = self.begin_work();
         tokio::spawn(async move {
             let _guard = guard;

@@ -48,7 +48,7 @@ impl Router {
             account = account.or_else(|| Some(jid.clone()));
             let Some(session) = self.session_of(target.generation, &jid) else {
                 if position.row.is_some() {
-                    self.wake_ended(&jid, stanza);
+                    self.device_hooks.recipient_gone(self, &jid, stanza);
                 }
                 continue;
             };
@@ -57,8 +57,8 @@ impl Router {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
             }
-            if crate::absent_members::is_registration_form(stanza) {
-                Box::pin(self.note_registration_form(&session, stanza)).await;
+            if let Some(inspection) = self.device_hooks.inspect_forwarded(&session, stanza) {
+                inspection.await;
             }
             let own = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
@@ -70,7 +70,7 @@ impl Router {
             if self.deliver_to(node, &session, position, own, trace) {
                 taken_by = Some(session);
             } else if position.row.is_some() {
-                self.wake_ended(&session.jid, stanza);
+                self.device_hooks.recipient_gone(self, &session.jid, stanza);
             }
         }
         match (taken_by, position.row, account) {

@@ -122,4 +122,13 @@ impl Forwarder {
     pub fn has_other_nodes(&self) -> bool {
         !self.cluster_state.is_standalone() && !self.cluster_state.peers().nodes().is_empty()
     }
+
+    /// Releases all rows of a disconnected session, which has dropped its copies. They stay in the log.
+    pub fn release_copies(&self, session: &Session) {
+        let account = &session.account;
+        account.set_has_waiting(true);
+        for (row, origins) in account.in_flight().drop_duplicates(session.generation) {
+            self.notify_released(account, &origins, row, MessageOutcome::GivenBack);
+        }
+    }
 }

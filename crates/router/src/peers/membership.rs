@@ -108,7 +108,7 @@ impl Router {
         lost: Vec<Arc<SessionEntry>>,
         is_gone: impl Fn(u64) -> bool + Copy,
     ) {
-        self.wake_lost(&lost);
+        self.device_hooks.sessions_lost(self, &lost);
         self.on_transfer_targets_gone(&lost, is_gone);
         self.on_transfer_sources_gone(is_gone);
         if !lost.is_empty() {
@@ -123,7 +123,7 @@ impl Router {
         waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
         self.spawn_replays(waiting);
         self.notify_services().await;
-        self.sleep.on_nodes_changed();
+        self.device_hooks.nodes_changed();
     }
 
     /// Replays the logs of these accounts, each in a task of its own.
@@ -163,7 +163,7 @@ impl Router {
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
                 match self.publish_again(&session, joined).await {
                     PublishResult::Published => {
-                        self.update_record(&session);
+                        self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
                         for feature in self.features().iter() {
                             feature.session_joined(&cx, &session).await;
@@ -179,7 +179,7 @@ impl Router {
         }
         self.notify_services().await;
         self.spawn_replays(waiting);
-        self.sleep.on_nodes_changed();
+        self.device_hooks.nodes_changed();
         // In a task of its own, because the database may be slow.
         let router = self.clone();
         self.cluster_state()
@@ -240,7 +240,7 @@ impl Router {
                     return PublishResult::Published;
                 }
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return PublishResult::Published,
-                Err(PublishError::Taken(other)) if self.yield_to_adopted(session, &other) => {
+                Err(PublishError::Taken(other)) if self.device_hooks.yield_to_adopted(session, &other) => {
                     return PublishResult::TakenOver;
                 }
                 Err(PublishError::Taken(other)) if is_newer(&entry, &other) => {

@@ -76,8 +76,7 @@ pub use forwarder::Forwarder;
 pub use lock_message::{LockError, LogCursor};
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;
-pub use transfer::{DetachResult, DetachedStream, Streams, TransferError};
-pub(crate) use transfer::{SessionSnapshot, TransferredSession};
+pub use transfer::{DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession};
 
 /// Services of the cluster that the router needs. A value belongs to one membership of this process: after joining
 /// again the node has another ID.

@@ -118,7 +118,7 @@ impl Router {
             Frame::ProfileChanged { account } => {
                 if let Some(account) = self.accounts().cached(account) {
                     account.invalidate_profile();
-                    self.review_push(account);
+                    self.device_hooks.profile_invalidated(self, account);
                 }
             }
             Frame::ForgetAccount { account } => {
@@ -242,7 +242,7 @@ impl Router {
     }
 
     /// Replays the account's log in a task of its own, and tells other nodes to do the same.
-    pub(crate) fn spawn_replay(self: &Arc<Self>, account: Arc<Account>) {
+    pub fn spawn_replay(self: &Arc<Self>, account: Arc<Account>) {
         let router = self.clone();
         self.cluster_state()
             .spawn(async move { router.replay_again(&account).await });

@@ -58,7 +58,7 @@ impl Router {
             } => self.on_service_request(node, service, request.slice_ref(asked)).await?,
             Request::LongestSuspended { account } => frame::encode(&self.session_table.name_suspended(account)),
             Request::TakeSleeping { session } => frame::encode(&match frame::decode(node, session)? {
-                TransferReply::Session(transferred) => Box::pin(self.take_sleeping(*transferred)).await,
+                TransferReply::Session(transferred) => self.device_hooks.session_offered(self, *transferred).await,
                 TransferReply::Unknown | TransferReply::Refused(_) => false,
             }),
         })

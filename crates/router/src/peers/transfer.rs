@@ -37,7 +37,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::SessionEntry;
-use crate::{BoxFuture, Delivery, Router, Session, sleep::EnteredRooms};
+use crate::{BoxFuture, Delivery, EnteredRoom, Router, Session};
 
 /// Client streams of this node that can be resumed. Implemented by the crate that owns the streams.
 pub trait Streams: Send + Sync + 'static {
@@ -84,31 +84,32 @@ pub(crate) enum TransferReply {
 
 /// Session that moves to another node.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct TransferredSession {
+pub struct TransferredSession {
     /// Published entry of the session on its old node.
     pub(crate) entry: SessionEntry,
     pub(crate) snapshot: SessionSnapshot,
     /// Whether the session does not have all stored messages yet.
     pub(crate) is_replay_due: bool,
     /// Encoded state that the next stream of the session needs.
-    pub(crate) state: Vec<u8>,
+    pub state: Vec<u8>,
     /// Rooms of the session. They must stay the last field: a node of version 0.1.0 does not send them.
     #[serde(deserialize_with = "or_default")]
-    pub(crate) rooms: EnteredRooms,
+    pub(crate) rooms: Vec<EnteredRoom>,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
-fn or_default<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EnteredRooms, D::Error> {
-    Ok(EnteredRooms::deserialize(deserializer).unwrap_or_default())
+fn or_default<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<EnteredRoom>, D::Error> {
+    Ok(Vec::<EnteredRoom>::deserialize(deserializer).unwrap_or_default())
 }
 
 /// State of a session that only its own node has.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SessionSnapshot {
+pub struct SessionSnapshot {
     pub(crate) presence: Option<Vec<u8>>,
     /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
     pub(crate) directed: Vec<(String, usize)>,
-    pub(crate) recipients: Vec<String>,
+    /// Bare JIDs that know the session's full JID.
+    pub recipients: Vec<String>,
     pub(crate) flags: Vec<String>,
 }
 

@@ -80,7 +80,7 @@ impl Router {
     }
 
     /// Creates the transferred session on this node and publishes it here.
-    pub(crate) async fn install_transferred(
+    pub async fn install_transferred(
         self: &Arc<Self>,
         account: &Arc<Account>,
         client: ClientInfo,
@@ -126,7 +126,7 @@ impl Router {
             self.cluster_state().clone(),
         );
         session.restore(&entry, snapshot);
-        session.restore_rooms(rooms);
+        self.device_hooks.moved_here(&session, rooms);
         self.note_rooms(&session);
         // No limit here: the account had this session already.
         if self.directory().insert(&session, usize::MAX).is_err() {

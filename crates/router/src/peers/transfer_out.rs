@@ -123,7 +123,7 @@ impl Router {
     }
 
     /// Asks another node to take over a sleeping session. `state` is its record. Returns false if the session is still here.
-    pub(crate) async fn offer_session(self: &Arc<Self>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
+    pub async fn offer_session(self: &Arc<Self>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
         let stream = DetachedStream {
             session: session.clone(),
             undelivered: VecDeque::new(),
@@ -251,7 +251,7 @@ impl Router {
         // new entry.
         self.directory().remove(&session);
         session.retire();
-        self.give_up_on_acks(&session);
+        self.device_hooks.moved_away(self, &session);
         if !self.transfer_waiting(&session, false) {
             let router = self.clone();
             tokio::spawn(async move {
@@ -291,7 +291,7 @@ impl Router {
         for session in moved {
             self.directory().remove(&session);
             session.retire();
-            self.give_up_on_acks(&session);
+            self.device_hooks.moved_away(self, &session);
             self.transfer_waiting(&session, true);
         }
     }

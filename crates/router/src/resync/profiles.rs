@@ -55,7 +55,7 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
         // One unreadable profile must not stall the resync. Its next use retries and logs the error.
         Err(_) => account.invalidate_profile(),
     }
-    cx.router.notify_of_push(account);
+    cx.router.device_hooks.profile_reloaded(&cx.router, account);
     Ok(())
 }
 

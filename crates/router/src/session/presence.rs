@@ -169,7 +169,7 @@ impl Session {
     }
 
     /// Whether a stanza is an answer of somebody whom the client has asked.
-    pub(crate) fn has_asked_for(&self, stanza: &Stanza) -> bool {
+    pub fn has_asked_for(&self, stanza: &Stanza) -> bool {
         let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
         is_answer
             && stanza

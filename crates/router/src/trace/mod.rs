@@ -139,7 +139,7 @@ impl Tracer {
     }
 
     /// The handle for steps of a message.
-    pub(crate) fn trace_of(&self, stanza: &Stanza) -> Trace {
+    pub fn trace_of(&self, stanza: &Stanza) -> Trace {
         match is_for_users(stanza) {
             true => self.name_trace(stanza, None),
             false => Trace::default(),
@@ -163,7 +163,7 @@ impl Tracer {
     }
 
     /// Records a step of a message at a session, with the name of its software.
-    pub(crate) fn trace_session(&self, session: &Session, stanza: &Stanza, step: Step) {
+    pub fn trace_session(&self, session: &Session, stanza: &Stanza, step: Step) {
         self.record_for_device(self.trace_at(session, stanza), step, Texts::of(Some(session), ""));
     }
 

@@ -11,6 +11,7 @@ use storage::{PushService, PushServiceId};
 use tokio::time::{Instant, timeout};
 
 use super::{can_be_service, jobs::Jobs};
+use crate::Devices;
 
 /// Time that a push service has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -121,10 +122,21 @@ impl Notifier {
                 // Other nodes need not hear of this.
                 services.succeeded(device.id).await
             }
-            Ok(()) => cx.change_push(account, services.succeeded(device.id)).await,
+            Ok(()) => {
+                Devices::of(cx.router())
+                    .registrations
+                    .change_push(cx.router(), account, services.succeeded(device.id))
+                    .await
+            }
             Err(error) => {
                 tracing::debug!(target: "push", service = device.service, %error, "a push service was not notified");
-                cx.change_push(account, services.failed(device.id, is_refusal, &reason(error)))
+                Devices::of(cx.router())
+                    .registrations
+                    .change_push(
+                        cx.router(),
+                        account,
+                        services.failed(device.id, is_refusal, &reason(error)),
+                    )
                     .await
             }
         };

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, ns};
-
-use crate::{Delivery, is_transient};
+use router::{Delivery, is_transient};
 
 const SESSION_BYTES_MAX: usize = 1 << 20;
 pub(super) const NODE_BYTES_MAX: usize = 256 << 20;

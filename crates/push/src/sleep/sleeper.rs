@@ -1,49 +1,32 @@
-//! The task of a sleeping session. `c2s` runs it while the client can resume the stream, the router after that.
+//! The task of a sleeping session. `c2s` drives it while the client can resume the stream; then it runs on its own.
 
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StreamCondition, ns};
+use router::{
+    BoxFuture, Delivery, HibernatedSession, InboxEvent, LostStream, Router, Session, SleepEvent, Step, must_see,
+};
 use storage::{Clock, SystemClock, WakeProgress};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     Ending, Lost,
     backlog::Backlog,
+    is_in_room_of,
     kept::{DISCO_ID, Keeper, Shown, fingerprint},
     rooms::PING_ID,
+    sleep_state,
 };
-use crate::{Delivery, InboxEvent, Router, Session, Step, must_see, peers::frame::MessageOutcome};
+use crate::{Devices, Hibernator};
 
 /// Time after an adoption at which contacts see the session again. By then all nodes have announced its loss.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
 /// Number of room messages that a session recognises in a history.
 const RECENT_MAX: usize = 16;
 
-/// A stream that has just lost its connection.
-pub struct LostStream<'a> {
-    /// Number of the client's stanzas that were handled.
-    pub handled: u32,
-    /// Number of stanzas that the client has acknowledged, modulo 2³².
-    pub acked: u32,
-    /// The stanzas after those, in order.
-    pub unacked: Vec<&'a Delivery>,
-    /// Time for which the client can resume the stream if its device loses push.
-    pub resume_time: Duration,
-}
-
-/// Reason why [`Sleeper::next`] returns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SleepEvent {
-    /// The session has handled something. A client may want to resume its stream.
-    Handled,
-    /// The session has given up resumption. Continue with [`Sleeper::run`].
-    Unresumable,
-    /// The time is over, or the session was closed. It must be ended.
-    End,
-}
-
 /// A sleeping session.
-pub struct Sleeper {
+pub(crate) struct Sleeper {
     router: Arc<Router>,
     session: Arc<Session>,
     /// Whether `c2s` still keeps the stream.
@@ -63,13 +46,18 @@ pub struct Sleeper {
     presence_due: Option<Instant>,
 }
 
-impl Router {
+impl Hibernator {
     /// Lets a session sleep that [can](Session::can_sleep), after [`Router::on_disconnected`].
-    pub async fn fall_asleep(self: &Arc<Self>, session: &Arc<Session>, stream: LostStream<'_>) -> Sleeper {
+    pub(crate) async fn fall_asleep(
+        &self,
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        stream: LostStream<'_>,
+    ) -> Sleeper {
         let now = SystemClock.now_micros();
-        let mut sleeper = Sleeper::new(self, session, now, now);
+        let mut sleeper = Sleeper::new(router, session, now, now);
         sleeper.has_stream = true;
-        sleeper.backlog = Backlog::after(&stream.unacked, &self.sleep.backlogs).map(Box::new);
+        sleeper.backlog = Backlog::after(&stream.unacked, &self.backlogs).map(Box::new);
         sleeper.end_without_push += stream.resume_time;
         let mut unacked = Vec::new();
         for (delivery, count) in stream.unacked.into_iter().zip(1..) {
@@ -88,7 +76,7 @@ impl Router {
     pub(crate) fn trace_let_go(&self, session: &Session, delivery: &Delivery) {
         let stanza = &delivery.stanza;
         let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat)
-            && stanza.from.as_ref().is_some_and(|from| session.is_in_room_of(from));
+            && stanza.from.as_ref().is_some_and(|from| is_in_room_of(session, from));
         let step = match delivery.log_id.is_some() || is_of_room && must_see(stanza) {
             true => Step::LeftForLogin,
             false => Step::NotAcknowledged,
@@ -101,7 +89,7 @@ impl Sleeper {
     /// A session that has lost its connection at `since`, and has the messages of its rooms up to `complete_until`. Both
     /// are in microseconds since 1970.
     pub(super) fn new(router: &Arc<Router>, session: &Arc<Session>, since: i64, complete_until: i64) -> Self {
-        let mut state = session.sleep.0.lock();
+        let mut state = sleep_state(session).lock();
         state.rooms.watch(complete_until);
         state.shown = Shown::after_kept();
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
@@ -131,25 +119,31 @@ impl Sleeper {
         let router = &self.router;
         // The rooms of a single server were away, too.
         let is_alone = router.cluster_state().is_standalone();
-        let local_since = if is_alone { router.sleep.started_at } else { 0 };
-        let mut state = self.session.sleep.0.lock();
+        let local_since = if is_alone {
+            Devices::of(router).hibernator.started_at
+        } else {
+            0
+        };
+        let mut state = sleep_state(&self.session).lock();
         state
             .rooms
-            .note_absence(was_orderly, |room| router.trust_policy.is_relay(room), local_since);
+            .note_absence(was_orderly, |room| router.trust_policy().is_relay(room), local_since);
         self.presence_due = Some(Instant::now() + PRESENCE_DELAY);
     }
 
     fn set_lost(&self, lost: Option<Lost>) {
-        if let Some(stream) = &mut self.session.sleep.0.lock().stream {
+        if let Some(stream) = &mut sleep_state(&self.session).lock().stream {
             stream.lost = lost;
         }
-        self.router.update_record(&self.session);
+        Devices::of(&self.router)
+            .records
+            .update_record(&self.router, &self.session);
     }
 
     /// Waits for something to happen, and handles it. Must not be cancelled.
-    pub async fn next(&mut self) -> SleepEvent {
+    async fn next(&mut self) -> SleepEvent {
         let (must_leave, has_dropped, room_due) = {
-            let state = self.session.sleep.0.lock();
+            let state = sleep_state(&self.session).lock();
             (state.leave.is_some(), state.rooms.has_dropped(), state.rooms.next_due())
         };
         // A client would not understand what a room sends to somebody who enters.
@@ -172,7 +166,9 @@ impl Sleeper {
             Some(InboxEvent::Stanzas) => Box::pin(self.take_all(taken)).await,
             Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
             Some(InboxEvent::Close(reason)) => {
-                if reason.condition == StreamCondition::SystemShutdown && self.router.sleep.is_stopping() {
+                if reason.condition == StreamCondition::SystemShutdown
+                    && Devices::of(&self.router).hibernator.is_stopping()
+                {
                     self.outlast_node();
                 }
                 return SleepEvent::End;
@@ -181,36 +177,6 @@ impl Sleeper {
             None => Box::pin(self.send_due()).await,
         }
         SleepEvent::Handled
-    }
-
-    /// Lets the session go on from its record when it ends here, because the node stops.
-    pub fn outlast_node(&self) {
-        let ending = &mut self.session.sleep.0.lock().ending;
-        if *ending == Ending::Final {
-            *ending = Ending::GoesOn;
-        }
-    }
-
-    /// Whether the client would get everything if it resumed its stream now.
-    #[must_use]
-    pub fn is_resumable(&self) -> bool {
-        self.backlog.is_some()
-    }
-
-    /// Ends the sleep, because the client resumes its stream. Returns the stanzas for it.
-    #[must_use]
-    pub fn wake(mut self) -> VecDeque<Delivery> {
-        self.keeper.discard();
-        self.session.inbox.set_asleep(false);
-        self.set_lost(None);
-        self.session.sleep.0.lock().leave = None;
-        self.into_backlog()
-    }
-
-    /// Returns the collected stanzas of a session that ends.
-    #[must_use]
-    pub fn into_backlog(mut self) -> VecDeque<Delivery> {
-        self.take_backlog()
     }
 
     fn take_backlog(&mut self) -> VecDeque<Delivery> {
@@ -222,7 +188,7 @@ impl Sleeper {
 
     /// Goes on without resumption, until the session ends or leaves this node. `unacked` are the stanzas that the stream
     /// has kept for its client.
-    pub async fn run(mut self, mut unacked: VecDeque<Delivery>) {
+    pub(super) async fn run(mut self, mut unacked: VecDeque<Delivery>) {
         unacked.append(&mut self.take_backlog());
         (self.has_stream, self.end_without_push) = (false, Instant::now());
         Box::pin(self.let_go(unacked)).await;
@@ -238,10 +204,10 @@ impl Sleeper {
         let (router, session) = (self.router.clone(), self.session.clone());
         drop(self);
         Box::pin(async move {
-            if event == SleepEvent::End || !router.move_sleeping(&session).await {
+            if event == SleepEvent::End || !Devices::of(&router).hibernator.move_sleeping(&router, &session).await {
                 router.end(&session, VecDeque::new()).await;
             }
-            let mut state = session.sleep.0.lock();
+            let mut state = sleep_state(&session).lock();
             (state.stream, state.leave) = (None, None);
         })
         .await;
@@ -280,7 +246,7 @@ impl Sleeper {
     async fn handle_own(&mut self, stanza: &Stanza) -> bool {
         match (stanza.kind, stanza.id.as_deref()) {
             (Kind::Iq(IqType::Result | IqType::Error), Some(PING_ID)) => {
-                self.session.sleep.0.lock().rooms.note_ping_answer(stanza);
+                sleep_state(&self.session).lock().rooms.note_ping_answer(stanza);
             }
             (Kind::Iq(IqType::Result | IqType::Error), Some(DISCO_ID)) => {
                 self.keeper.decide(stanza).await;
@@ -298,7 +264,7 @@ impl Sleeper {
 
     fn is_from_room(&self, stanza: &Stanza) -> bool {
         let from = stanza.from.as_ref();
-        from.is_some_and(|from| self.session.sleep.0.lock().rooms.find(from).is_some())
+        from.is_some_and(|from| sleep_state(&self.session).lock().rooms.find(from).is_some())
     }
 
     /// Returns false for a message of a room's history that the session has got just before it entered again.
@@ -321,7 +287,7 @@ impl Sleeper {
             return;
         };
         let (now, is_readable) = (SystemClock.now_micros(), must_see(message));
-        match self.session.sleep.0.lock().rooms.find(from) {
+        match sleep_state(&self.session).lock().rooms.find(from) {
             Some(room) if is_readable => room.complete_until = now,
             // The configuration has changed (XEP-0045 §10.2.1).
             Some(room) if from.is_bare() && message.has("x", ns::MUC_USER) => return room.has_archive = None,
@@ -329,28 +295,28 @@ impl Sleeper {
         }
         // Without resumption, only the session itself can have asked for the history.
         if self.backlog.is_none() && message.has("delay", ns::DELAY) {
-            self.router.wake_session(&self.session, message);
+            Devices::of(&self.router)
+                .waker
+                .wake_session(&self.router, &self.session, message);
         }
         // The rooms of a single server fail with it, so the session cannot miss their messages.
-        if !self.router.cluster_state().is_standalone() || !self.router.trust_policy.is_relay(from) {
-            self.router.note_progress(fingerprint(message));
+        if !self.router.cluster_state().is_standalone() || !self.router.trust_policy().is_relay(from) {
+            Devices::of(&self.router)
+                .records
+                .note_progress(&self.router, fingerprint(message));
         }
     }
 
     /// Drops stanzas that the client will not get. Their rows stay in the log, and requests get an error.
     async fn let_go(&self, stanzas: VecDeque<Delivery>) {
-        let account = &self.session.account;
         for delivery in &stanzas {
-            self.router.trace_let_go(&self.session, delivery);
+            Devices::of(&self.router)
+                .hibernator
+                .trace_let_go(&self.session, delivery);
         }
         let (rows, others): (Vec<_>, Vec<_>) = stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
         if !rows.is_empty() {
-            account.set_has_waiting(true);
-            for (row, origins) in account.in_flight().drop_duplicates(self.session.generation) {
-                self.router
-                    .forwarder
-                    .notify_released(account, &origins, row, MessageOutcome::GivenBack);
-            }
+            self.router.forwarder().release_copies(&self.session);
         }
         let is_request = |stanza: &Stanza| matches!(stanza.kind, Kind::Iq(kind) if kind.is_request());
         let requests = others.into_iter().map(|delivery| *delivery.stanza).filter(is_request);
@@ -363,7 +329,7 @@ impl Sleeper {
         let (router, account) = (&self.router, &self.session.account);
         let sessions = router.directory().sessions(account.jid.as_str());
         let here = sessions.iter().filter(|other| other.stats.is_connected());
-        let elsewhere = router.cluster_state().remote_sessions.of(account.jid.as_str());
+        let elsewhere = router.session_table().remote_entries(&account.jid);
         let mut others = (here.map(|other| (other.priority(), other.has_carbons())))
             .chain(elsewhere.iter().map(|other| (other.priority, other.has_carbons)));
         if others.any(|(priority, has_carbons)| priority >= Some(0) && !has_carbons) {
@@ -378,8 +344,8 @@ impl Sleeper {
             // The node is closed or joins again soon.
             return tokio::time::sleep(PRESENCE_DELAY).await;
         }
-        let is_local = |room: &Jid| router.trust_policy.is_relay(room);
-        let due = session.sleep.0.lock().rooms.take_due(is_local);
+        let is_local = |room: &Jid| router.trust_policy().is_relay(room);
+        let due = sleep_state(session).lock().rooms.take_due(is_local);
         for stanza in due {
             if let (Kind::Presence(_), Some(occupant)) = (stanza.kind, &stanza.to) {
                 session.add_directed(occupant.clone(), stanza.size());
@@ -394,6 +360,45 @@ impl Sleeper {
             // It was accepted before.
             let _ = feature.presence_sent(&cx, session, (*presence).clone()).await;
         }
+    }
+}
+
+#[async_trait]
+impl HibernatedSession for Sleeper {
+    async fn sleep_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> SleepEvent {
+        loop {
+            // Without its backlog, a resumed stream would miss stanzas.
+            if self.backlog.is_some() && wants_resume() {
+                return SleepEvent::Handled;
+            }
+            match self.next().await {
+                SleepEvent::Handled => {}
+                event => return event,
+            }
+        }
+    }
+
+    fn outlast_node(&self) {
+        let ending = &mut sleep_state(&self.session).lock().ending;
+        if *ending == Ending::Final {
+            *ending = Ending::GoesOn;
+        }
+    }
+
+    fn wake(mut self: Box<Self>) -> VecDeque<Delivery> {
+        self.keeper.discard();
+        self.session.inbox.set_asleep(false);
+        self.set_lost(None);
+        sleep_state(&self.session).lock().leave = None;
+        self.into_backlog()
+    }
+
+    fn into_backlog(mut self: Box<Self>) -> VecDeque<Delivery> {
+        self.take_backlog()
+    }
+
+    fn run(self: Box<Self>, unacked: VecDeque<Delivery>) -> BoxFuture<()> {
+        Box::pin(Self::run(*self, unacked))
     }
 }
 

@@ -10,11 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use router::{Delivery, Refused, Router, Session, Step, is_history};
 use storage::LogId;
 use tokio::time::Instant;
 
-use super::{Alert, rules::is_history};
-use crate::{Context, Delivery, Refused, Router, Session, Step};
+use super::{Alert, Waker};
+use crate::{Devices, sleep::unconfirmed};
 
 /// Time for a connected client to acknowledge a stanza. A phone that has suspended its app keeps the socket open.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,14 +42,15 @@ struct Entry {
     alert: Alert,
 }
 
-impl Router {
+impl Waker {
     /// Puts a new stanza into the inbox of a session with `put`. If its user must see it, the device is woken unless the
     /// client acknowledges it in time.
-    pub(crate) fn queue_watched(
-        self: &Arc<Self>,
+    pub(crate) fn watch_queued(
+        &self,
+        router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: impl FnOnce(Delivery) -> Result<(), Refused>,
+        put: &dyn Fn(Delivery) -> Result<(), Refused>,
     ) -> Result<(), Refused> {
         let has_push = session.has_push();
         // A sleeping session decides itself whether it has missed a message of a history.
@@ -69,62 +71,47 @@ impl Router {
         };
         // The entry comes first: the acknowledgement may arrive before `put` returns.
         let id = delivery.sent_id;
-        session.unconfirmed.add(id, alert);
-        put(delivery).inspect_err(|_| session.unconfirmed.remove(id))?;
-        if !session.stats.is_connected() || session.unconfirmed.is_late() {
-            self.wake_unconfirmed(session);
-        } else if session.unconfirmed.start_timer() {
-            tokio::spawn(wait_for_acks(Arc::downgrade(self), Arc::downgrade(session)));
+        unconfirmed(session).add(id, alert);
+        put(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
+        if !session.stats.is_connected() || unconfirmed(session).is_late() {
+            self.wake_unconfirmed(router, session);
+        } else if unconfirmed(session).start_timer() {
+            tokio::spawn(wait_for_acks(Arc::downgrade(router), Arc::downgrade(session)));
         }
         Ok(())
     }
 
     /// Wakes the device of a session for its unconfirmed stanzas, and from now on for each new one, until its client
     /// acknowledges something here.
-    pub(crate) fn give_up_on_acks(self: &Arc<Self>, session: &Session) {
+    pub(crate) fn give_up_on_acks(&self, router: &Arc<Router>, session: &Session) {
         if session.has_push() {
-            session.unconfirmed.0.lock().get_or_insert_default().is_late = true;
+            unconfirmed(session).0.lock().get_or_insert_default().is_late = true;
         }
-        self.wake_unconfirmed(session);
+        self.wake_unconfirmed(router, session);
     }
 
     /// Wakes the device of a session for all of its unconfirmed stanzas.
-    pub(crate) fn wake_unconfirmed(self: &Arc<Self>, session: &Session) {
-        for entry in session.unconfirmed.change(|state| std::mem::take(&mut state.entries)) {
-            self.wake(&session.account, &session.push_devices(), &entry.alert);
+    pub(crate) fn wake_unconfirmed(&self, router: &Arc<Router>, session: &Session) {
+        for entry in unconfirmed(session).change(|state| std::mem::take(&mut state.entries)) {
+            self.wake(router, &session.account, &session.push_devices(), &entry.alert);
         }
     }
 }
 
 /// The timer of a session. It keeps no session in memory: one that ends wakes its device itself.
 async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
-    let next_deadline = || session.upgrade()?.unconfirmed.next_deadline();
+    let next_deadline = || {
+        let session = session.upgrade()?;
+        unconfirmed(&session).next_deadline()
+    };
     while let Some(deadline) = next_deadline() {
         if deadline > Instant::now() {
             tokio::time::sleep_until(deadline).await;
         } else if let (Some(router), Some(session)) = (router.upgrade(), session.upgrade()) {
-            router.give_up_on_acks(&session);
+            Devices::of(&router).waker.give_up_on_acks(&router, &session);
         } else {
             return;
         }
-    }
-}
-
-impl Session {
-    /// Records that the client has a stanza: it has acknowledged it (XEP-0198). Without stream management, the socket has
-    /// accepted it.
-    pub fn confirm(&self, delivery: &Delivery) {
-        self.unconfirmed.change(|state| {
-            state.is_late = false;
-            state.remove(delivery.sent_id);
-        });
-    }
-
-    /// Whether the device is woken unless its client acknowledges a stanza soon.
-    #[must_use]
-    pub fn has_unconfirmed(&self) -> bool {
-        let state = self.unconfirmed.0.lock();
-        state.as_ref().is_some_and(|state| !state.entries.is_empty())
     }
 }
 
@@ -183,6 +170,18 @@ impl Unconfirmed {
         state.take_if(|state| state.entries.is_empty() && !state.is_late && !state.has_timer);
         result
     }
+
+    pub(crate) fn confirm(&self, delivery: &Delivery) {
+        self.change(|state| {
+            state.is_late = false;
+            state.remove(delivery.sent_id);
+        });
+    }
+
+    pub(crate) fn has_unconfirmed(&self) -> bool {
+        let state = self.0.lock();
+        state.as_ref().is_some_and(|state| !state.entries.is_empty())
+    }
 }
 
 impl State {
@@ -190,18 +189,5 @@ impl State {
         if let Some(place) = self.entries.iter().position(|entry| entry.id == id) {
             self.entries.remove(place);
         }
-    }
-}
-
-/// Stanzas that may wake a device.
-impl Context {
-    /// Sends a new stanza to a session. If its user must see it, the device is woken unless the client acknowledges it
-    /// in time.
-    ///
-    /// # Errors
-    /// If the session has ended, or is being closed because it reads too slowly.
-    pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), Refused> {
-        self.router
-            .queue_watched(session, delivery, |delivery| session.inbox.push(delivery))
     }
 }

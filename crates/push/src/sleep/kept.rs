@@ -13,9 +13,11 @@ use std::{
 
 use limits::{Bound, Limit, Unit};
 use protocol::{Child, Element, IqType, Jid, Kind, MessageType, Stanza, ns, xep::stanza_id::StanzaId};
+use router::{Delivery, Router, Session, frame, must_see};
 use storage::{LogId, SleepChange, Sleeping};
 
-use crate::{Delivery, Router, Session, must_see, peers::frame};
+use super::{rooms::RoomTracker, sleep_state};
+use crate::Devices;
 
 const SESSION_BYTES_MAX: usize = 2 << 20;
 const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
@@ -82,7 +84,7 @@ impl Keeper {
     pub(super) async fn offer(&mut self, delivery: &Delivery) -> Option<LogId> {
         let from = delivery.stanza.from.as_ref();
         let room = from.filter(|_| is_conversation(&delivery.stanza))?.to_bare();
-        let has_archive = self.session.sleep.0.lock().rooms.find(&room)?.has_archive;
+        let has_archive = sleep_state(&self.session).lock().rooms.find(&room)?.has_archive;
         // Most rooms give IDs only to messages that they archive. Those of Hearth give one to each message.
         let has_id = StanzaId::find(&delivery.stanza, &room).is_some();
         if has_id && has_archive == Some(true) {
@@ -119,7 +121,7 @@ impl Keeper {
             let has = |prefix| (features.elements().filter_map(|it| it.get("var"))).any(|var| var.starts_with(prefix));
             has(ns::MAM_PREFIX) && !has("muc_temporary")
         });
-        if let Some(room) = self.session.sleep.0.lock().rooms.find(room) {
+        if let Some(room) = sleep_state(&self.session).lock().rooms.find(room) {
             room.has_archive = has_archive;
         }
         let undecided = mem::take(&mut self.undecided).into_iter();
@@ -134,7 +136,11 @@ impl Keeper {
     async fn read_earlier(&mut self) {
         if self.earlier_bytes.is_none() {
             let usage = self.router.storage().sleeping().usage(self.session.account.id);
-            let (count, bytes) = self.router.read_in_time(usage).await.unwrap_or_default();
+            let (count, bytes) = Devices::of(&self.router)
+                .records
+                .read_in_time(&self.router, usage)
+                .await
+                .unwrap_or_default();
             self.earlier_bytes = Some(bytes.max(count * MESSAGE_BYTES_MIN));
         }
     }
@@ -142,7 +148,7 @@ impl Keeper {
     fn keep(&mut self, id: LogId, message: &Stanza) {
         let (router, session) = (&self.router, &self.session);
         let Some(from) = &message.from else { return };
-        let source = match router.trust_policy.is_relay(from) {
+        let source = match router.trust_policy().is_relay(from) {
             true => from.bare_str(),
             false => from.registrable_domain(),
         };
@@ -151,16 +157,16 @@ impl Keeper {
         let of_session = self.bytes.values().sum::<usize>() + size;
         let of_account = self.earlier_bytes.unwrap_or(0) + of_session;
         if of_source > SOURCE_BYTES_MAX || of_session > SESSION_BYTES_MAX || of_account > ACCOUNT_BYTES_MAX {
-            router.tracer.trace_session(session, message, crate::Step::QuotaFull);
+            router.tracer().trace_session(session, message, router::Step::QuotaFull);
             return KEPT.count_refusal();
         }
-        if let Ok(memory) = router.sleep.unwritten.try_take((), message.size()) {
-            router.tracer.trace_session(session, message, crate::Step::Stored);
+        if let Ok(memory) = Devices::of(router).hibernator.unwritten.try_take((), message.size()) {
+            router.tracer().trace_session(session, message, router::Step::Stored);
             self.bytes.insert(source.to_owned(), of_source);
             self.ids.push(id);
             let resource = session.resource().to_owned();
             let change = SleepChange::Keep(session.account.id, resource, id, frame::bytes(message));
-            router.write_change(change, Some(memory));
+            Devices::of(router).records.write_change(router, change, Some(memory));
         }
     }
 
@@ -176,7 +182,9 @@ impl Keeper {
         self.undecided.clear();
         if !self.ids.is_empty() {
             let change = SleepChange::Discard(self.session.account.id, mem::take(&mut self.ids));
-            self.router.write_change(change, None);
+            Devices::of(&self.router)
+                .records
+                .write_change(&self.router, change, None);
         }
     }
 }
@@ -217,35 +225,6 @@ impl Shown {
     }
 }
 
-impl Session {
-    /// Notes that the session is about to get a stanza. Returns false for a message from a room's history that it has got
-    /// from the database. A client that enters the room again later gets the whole history.
-    pub(crate) fn note_history(&self, stanza: &Stanza) -> bool {
-        if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
-            return true;
-        }
-        let Some(message) = fingerprint(stanza) else {
-            return true;
-        };
-        let has_push = self.has_push();
-        let shown = &mut self.sleep.0.lock().shown;
-        if has_push && shown.step != Step::After && shown.history.len() < SHOWN_MAX {
-            shown.history.insert(message);
-        }
-        !shown.replayed.remove(&message)
-    }
-
-    /// Notes that the session gets a message from the log. If it is one of a room, the room's history does not repeat it.
-    pub fn note_replayed(&self, message: &Stanza) {
-        if message.kind == Kind::Message(MessageType::Groupchat) {
-            let replayed = &mut self.sleep.0.lock().shown.replayed;
-            if replayed.len() < SHOWN_MAX {
-                replayed.extend(fingerprint(message));
-            }
-        }
-    }
-}
-
 /// Hash of the sender, the ID and the text of a room's message; `None` if it has no ID. It is the same on all nodes.
 pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
     let room = message.from.as_ref()?.to_bare();
@@ -257,33 +236,38 @@ pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
     Some(hasher.finish())
 }
 
-impl Router {
+impl RoomTracker {
     /// Reads the messages that were kept for the device of a new session, once it is available and has push.
-    pub(crate) async fn read_kept(self: &Arc<Self>, session: &Arc<Session>) {
+    pub(crate) async fn read_kept(&self, router: &Arc<Router>, session: &Arc<Session>) {
         {
-            let shown = &mut session.sleep.0.lock().shown;
+            let shown = &mut sleep_state(session).lock().shown;
             if shown.step != Step::Before {
                 return;
             }
             shown.step = Step::Reading;
         }
-        let kept = self.storage().sleeping().kept(session.account.id, session.resource());
+        let kept = self.storage.sleeping().kept(session.account.id, session.resource());
         // After a failure they wait for the next login.
-        let kept = self.read_in_time(kept).await.unwrap_or_default().into_iter();
+        let kept = self
+            .records
+            .read_in_time(router, kept)
+            .await
+            .unwrap_or_default()
+            .into_iter();
         let waiting = kept.filter_map(|(id, bytes)| Some((id, Stanza::parse(&bytes).ok()?)));
         let waiting = waiting.collect();
         {
-            let shown = &mut session.sleep.0.lock().shown;
+            let shown = &mut sleep_state(session).lock().shown;
             (shown.step, shown.waiting) = (Step::After, waiting);
         }
-        self.send_kept(session);
+        self.send_kept(router, session);
     }
 
     /// Sends a session the kept messages of the rooms that it has entered. Clients ignore those of other rooms. If it
     /// falls asleep before it has acknowledged them, they are kept again.
-    pub(crate) fn send_kept(self: &Arc<Self>, session: &Session) {
+    pub(crate) fn send_kept(&self, router: &Arc<Router>, session: &Session) {
         let (due, history): (Vec<_>, _) = {
-            let state = &mut *session.sleep.0.lock();
+            let state = &mut *sleep_state(session).lock();
             if state.shown.step != Step::After {
                 return;
             }
@@ -300,16 +284,44 @@ impl Router {
         for (id, message) in due {
             let is_new = fingerprint(&message).is_none_or(|message| seen.insert(message));
             if is_new && !message.from.as_ref().is_some_and(is_blocked) {
-                session.note_replayed(&message);
+                note_replayed(session, &message);
                 let delivery = Delivery::new(message.to(session.jid.clone()));
-                if !self.admit(session, &delivery.stanza).is_continue() || session.inbox.push(delivery).is_err() {
+                if !router.admit(session, &delivery.stanza).is_continue() || session.inbox.push(delivery).is_err() {
                     break;
                 }
             }
             sent.push(id);
         }
         if !sent.is_empty() {
-            self.write_change(SleepChange::Discard(session.account.id, sent), None);
+            self.records
+                .write_change(router, SleepChange::Discard(session.account.id, sent), None);
+        }
+    }
+}
+
+/// Notes that the session is about to get a stanza. Returns false for a message from a room's history that it has got
+/// from the database. A client that enters the room again later gets the whole history.
+pub(crate) fn note_history(session: &Session, stanza: &Stanza) -> bool {
+    if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
+        return true;
+    }
+    let Some(message) = fingerprint(stanza) else {
+        return true;
+    };
+    let has_push = session.has_push();
+    let shown = &mut sleep_state(session).lock().shown;
+    if has_push && shown.step != Step::After && shown.history.len() < SHOWN_MAX {
+        shown.history.insert(message);
+    }
+    !shown.replayed.remove(&message)
+}
+
+/// Notes that the session gets a message from the log. If it is one of a room, the room's history does not repeat it.
+pub fn note_replayed(session: &Session, message: &Stanza) {
+    if message.kind == Kind::Message(MessageType::Groupchat) {
+        let replayed = &mut sleep_state(session).lock().shown.replayed;
+        if replayed.len() < SHOWN_MAX {
+            replayed.extend(fingerprint(message));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! XEP-0357: Push Notifications. Stores the registrations of clients, and notifies their push services. The router
+//! XEP-0357: Push Notifications. Stores the registrations of clients, and notifies their push services. `wake`
 //! decides which device a stanza wakes.
 
 mod jobs;
@@ -13,10 +13,11 @@ use protocol::{
 };
 use router::{
     Account, Alert, Answer, Context, Disco, Feature, IqPayload, Ports, Request, Session, Step, To, Xep, async_trait,
+    errors,
 };
 use storage::{PushDevice, PushService, PushServiceId, StorageError};
 
-use crate::{LiveSettings, PushSettings, PushText, errors};
+use crate::{Devices, PushSettings, PushText};
 use jobs::Jobs;
 pub(crate) use jobs::TASKS;
 pub(crate) use strangers::OF_STRANGERS;
@@ -26,17 +27,19 @@ use strangers::StrangerRates;
 const PLACEHOLDER: &str = "New message";
 
 /// Stores the push services of clients, and notifies them.
-pub(crate) struct Push {
-    settings: LiveSettings,
+pub struct Notifications {
+    settings: Box<dyn Fn() -> PushSettings + Send + Sync>,
     notifications: Arc<Jobs<PushServiceId>>,
     successes: Arc<notify::Successes>,
     strangers: StrangerRates,
 }
 
-impl Push {
-    pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
+impl Notifications {
+    /// Creates the feature. `settings` returns the current settings.
+    #[must_use]
+    pub fn new(settings: impl Fn() -> PushSettings + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
-            settings: settings.clone(),
+            settings: Box::new(settings),
             notifications: Arc::default(),
             successes: Arc::default(),
             strangers: StrangerRates::default(),
@@ -62,7 +65,7 @@ impl Push {
 }
 
 #[async_trait]
-impl Feature for Push {
+impl Feature for Notifications {
     fn name(&self) -> &'static str {
         "push"
     }
@@ -95,7 +98,10 @@ impl Feature for Push {
             let text = "this address cannot be a push service; name the service of the app, without a resource";
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
         }
-        let changed = request.cx.change_push(account, change(request, account, &parsed)).await;
+        let changed = Devices::of(request.cx.router())
+            .registrations
+            .change_push(request.cx.router(), account, change(request, account, &parsed))
+            .await;
         changed.map_err(|error| {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
         })?;
@@ -118,9 +124,9 @@ impl Feature for Push {
     }
 }
 
-impl router::Push for Push {
+impl router::Push for Notifications {
     fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
-        let summary = summary(alert, &self.settings.load().push);
+        let summary = summary(alert, &(self.settings)());
         for device in devices {
             let trace = |step| {
                 cx.tracer()
@@ -187,7 +193,11 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
 
 /// Gives a new session the registrations of its device. If that fails, they wake the device as one without a session.
 async fn find_registrations(cx: &Context, session: &Session) {
-    if let Err(error) = cx.assign_push(session).await {
+    if let Err(error) = Devices::of(cx.router())
+        .registrations
+        .assign_push(cx.router(), session, None)
+        .await
+    {
         tracing::warn!(target: "push", %error, "could not give a new session the push registrations of its device");
     }
 }

@@ -1,20 +1,27 @@
 //! The record of a session in the database: all that another node needs to adopt it.
 
-use std::{collections::VecDeque, mem, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    mem,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use limits::{Batches, Bound, Limit, Permit, Unit};
+use limits::{Batcher, Batches, Bound, Limit, Permit, Unit};
+use parking_lot::Mutex;
+use router::{
+    Account, ClientInfo, Core, Directory, Router, Session, SessionEntry, SessionSnapshot, SleepingStream, frame,
+};
 use serde::{Deserialize, Serialize};
-use storage::{Clock, LogId, SleepChange, SleepingSession, StorageError, SystemClock, WakeProgress};
+use storage::{Clock, LogId, SleepChange, SleepingSession, Storage, StorageError, SystemClock, WakeProgress};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
 
-use super::{Ending, EnteredRooms, Stream};
-use crate::{
-    Account, ClientInfo, Router, Session, SessionEntry,
-    peers::{SessionSnapshot, frame},
-};
+use super::{Ending, EnteredRooms, Stream, sleep_state};
+use crate::Devices;
 
 pub(super) const UNWRITTEN_MAX: usize = 1_000_000;
 /// Changes in one commit.
@@ -64,17 +71,18 @@ pub(super) struct Record {
 impl Record {
     /// Encodes the record of a session; `None` if it has no resumable stream.
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
-        let stream = session.sleep.0.lock().stream.clone()?;
-        let (client, is_last) = (&session.client, session.sleep.0.lock().ending == Ending::GoesOn);
+        let stream = sleep_state(session).lock().stream.clone()?;
+        let (client, is_last) = (&session.client, sleep_state(session).lock().ending == Ending::GoesOn);
+        let entry = session.entry();
+        let mut snapshot = session.snapshot();
+        // They are many, and only let strangers send requests.
+        snapshot.recipients.clear();
+        let rooms = sleep_state(session).lock().rooms.clone();
         let record = Self {
-            entry: session.entry(),
-            snapshot: SessionSnapshot {
-                // They are many, and only let strangers send requests.
-                recipients: Vec::new(),
-                ..session.snapshot()
-            },
+            entry,
+            snapshot,
             stream: *stream,
-            rooms: session.entered_rooms(),
+            rooms,
             written_at: SystemClock.now_micros(),
             is_last,
             address: session.address(),
@@ -144,49 +152,60 @@ pub(super) enum Write {
     Flush(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
 }
 
-/// A stream that cannot be resumed, although its session sleeps.
-#[derive(Debug)]
-pub struct SleepingStream {
-    /// Resourcepart of the session.
-    pub resource: String,
-    /// Number of the client's stanzas that were handled, if that is known.
-    pub handled: Option<u32>,
-}
-
 fn identify(session: &Session) -> Option<SleepingSession> {
     Some(SleepingSession {
         account: session.account.id,
         resource: session.resource().to_owned(),
         jid: session.jid.to_string(),
-        stream: session.sleep.0.lock().stream.as_ref()?.id.clone(),
+        stream: sleep_state(session).lock().stream.as_ref()?.id.clone(),
     })
 }
 
-impl Router {
-    /// Writes the record of a session soon, after a change. Deletes it if the session cannot sleep any more.
-    pub(crate) fn update_record(self: &Arc<Self>, session: &Arc<Session>) {
-        if !session.can_sleep() {
-            return self.delete_record(session);
-        }
-        let mut state = session.sleep.0.lock();
-        state.is_recorded = true;
-        if !mem::replace(&mut state.is_queued, true) {
-            drop(state);
-            self.write(Write::Save(session.clone()));
+/// Writes and reads the database records of sessions that can hibernate.
+pub struct Records {
+    storage: Storage,
+    directory: Arc<Directory>,
+    /// Key of this server in the registry. Without it, records belong to a server without a name.
+    server: OnceLock<String>,
+    writes: Batcher<Write>,
+    progress: Mutex<Progress>,
+}
+
+impl Records {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            directory: core.directory.clone(),
+            server: OnceLock::new(),
+            writes: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
+            progress: Mutex::default(),
         }
     }
 
-    fn delete_record(self: &Arc<Self>, session: &Session) {
-        let was_recorded = mem::take(&mut session.sleep.0.lock().is_recorded);
+    /// Writes the record of a session soon, after a change. Deletes it if the session cannot sleep any more.
+    pub(crate) fn update_record(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        if !session.can_sleep() {
+            return self.delete_record(router, session);
+        }
+        let mut state = sleep_state(session).lock();
+        state.is_recorded = true;
+        if !mem::replace(&mut state.is_queued, true) {
+            drop(state);
+            self.write(router, Write::Save(session.clone()));
+        }
+    }
+
+    fn delete_record(&self, router: &Arc<Router>, session: &Session) {
+        let was_recorded = mem::take(&mut sleep_state(session).lock().is_recorded);
         if let Some(session) = was_recorded.then(|| identify(session)).flatten() {
-            self.write_change(SleepChange::Delete(session), None);
+            self.write_change(router, SleepChange::Delete(session), None);
         }
     }
 
     /// Handles the end of a session on this node. Returns whether the session goes on, from its record. Then nobody must
     /// learn of its end.
-    pub(crate) fn end_or_keep_record(self: &Arc<Self>, session: &Session) -> bool {
-        let ending = session.sleep.0.lock().ending;
+    pub(crate) fn end_or_keep_record(&self, router: &Arc<Router>, session: &Session) -> bool {
+        let ending = sleep_state(session).lock().ending;
         if ending == Ending::AdoptedElsewhere {
             return true;
         }
@@ -195,19 +214,25 @@ impl Router {
             .then(|| identify(session).zip(Record::encode(session)))
             .flatten()
         {
-            Some((session, record)) => self.write_change(SleepChange::Save(session, record), None),
-            None => self.delete_record(session),
+            Some((session, record)) => self.write_change(router, SleepChange::Save(session, record), None),
+            None => self.delete_record(router, session),
         }
         goes_on
     }
 
     /// Looks for the sleeping session of a stream that a client could not resume. The client has got `h` stanzas of it, so
     /// its next session does not get these messages again.
-    pub async fn find_sleeping(self: &Arc<Self>, account: &Account, id: &str, h: u32) -> Option<SleepingStream> {
+    pub(crate) async fn find_sleeping(
+        &self,
+        router: &Arc<Router>,
+        account: &Account,
+        id: &str,
+        h: u32,
+    ) -> Option<SleepingStream> {
         if account.loaded().is_some_and(|profile| profile.push().is_empty()) {
             return None;
         }
-        let record = self.read_in_time(self.storage().sleeping().record(account.id, id));
+        let record = self.read_in_time(router, self.storage.sleeping().record(account.id, id));
         let record = record.await??;
         let Record { entry, stream, .. } = Record::decode(&record)?;
         let unacked = stream.lost.iter().flat_map(|lost| &lost.unacked);
@@ -215,8 +240,8 @@ impl Router {
         let received = unacked.filter(|(number, _)| h.wrapping_sub(*number) < u32::MAX / 2);
         let received: Vec<LogId> = received.map(|(_, id)| LogId::from_raw(*id)).collect();
         if !received.is_empty() {
-            self.storage().log().acknowledge(account.id, received.iter().copied());
-            self.write_change(SleepChange::Discard(account.id, received), None);
+            self.storage.log().acknowledge(account.id, received.iter().copied());
+            self.write_change(router, SleepChange::Discard(account.id, received), None);
         }
         Some(SleepingStream {
             resource: entry.jid.resource()?.to_owned(),
@@ -227,11 +252,12 @@ impl Router {
     /// Reads what the last session of a device has left, which may have been just now. Returns `None` if the database does
     /// not answer in time.
     pub(super) async fn read_in_time<T>(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         read: impl Future<Output = Result<T, StorageError>>,
     ) -> Option<T> {
         let read = timeout(READ_TIMEOUT, async {
-            self.flush_records().await;
+            self.flush_records(router).await;
             read.await
         });
         let result = read.await.ok().and_then(Result::ok);
@@ -241,42 +267,43 @@ impl Router {
         result
     }
 
-    pub(super) fn write_change(self: &Arc<Self>, change: SleepChange, memory: Option<Permit<()>>) {
-        self.write(Write::Change(change, memory));
+    pub(super) fn write_change(&self, router: &Arc<Router>, change: SleepChange, memory: Option<Permit<()>>) {
+        self.write(router, Write::Change(change, memory));
     }
 
     /// Stores that devices were woken for the room messages up to now. If this server fails, their sessions ask the rooms
     /// for the later ones. All messages and sessions share one write.
-    pub(super) fn note_progress(self: &Arc<Self>, fingerprint: Option<u64>) {
-        let mut progress = self.sleep.progress.lock();
+    pub(super) fn note_progress(&self, router: &Arc<Router>, fingerprint: Option<u64>) {
+        let mut progress = self.progress.lock();
         if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
             progress.recent.truncate(RECENT_MAX - 1);
             progress.recent.push_front((SystemClock.now_micros(), message));
         }
         if !mem::replace(&mut progress.is_queued, true) {
             drop(progress);
-            self.write(Write::Progress);
+            self.write(router, Write::Progress);
         }
     }
 
     /// Waits until the records and kept messages are written that wait now.
-    pub async fn flush_records(self: &Arc<Self>) {
+    pub(crate) async fn flush_records(&self, router: &Arc<Router>) {
         let (done, written) = oneshot::channel();
-        self.write(Write::Flush(done));
+        self.write(router, Write::Flush(done));
         let _ = written.await;
     }
 
-    fn write(self: &Arc<Self>, write: Write) {
-        if let Some(batches) = self.sleep.writes.add(write, 1) {
-            tokio::spawn(self.clone().write_batches(batches));
+    fn write(&self, router: &Arc<Router>, write: Write) {
+        if let Some(batches) = self.writes.add(write, 1) {
+            let router = router.clone();
+            tokio::spawn(async move { Devices::of(&router).records.write_batches(&router, batches).await });
         }
     }
 
-    async fn write_batches(self: Arc<Self>, batches: Batches<Write>) {
+    async fn write_batches(&self, router: &Arc<Router>, batches: Batches<Write>) {
         for batch in batches {
             let has_work = batch.iter().any(|write| !matches!(write, Write::Flush(_)));
             for writes in batch.chunks(COMMIT_CHANGES).filter(|_| has_work) {
-                self.commit(writes).await;
+                self.commit(router, writes).await;
             }
             drop(batch);
             if has_work {
@@ -286,25 +313,25 @@ impl Router {
     }
 
     /// Writes changes in one commit. Tries again while the database does not answer.
-    async fn commit(self: &Arc<Self>, writes: &[Write]) {
+    async fn commit(&self, router: &Arc<Router>, writes: &[Write]) {
         loop {
             let (mut changes, mut saved) = (Vec::new(), Vec::new());
             for write in writes {
                 match write {
                     Write::Save(session) => {
-                        let save = self.save_of(session);
+                        let save = self.save_of(router, session);
                         saved.extend(save.is_some().then_some(session));
                         changes.extend(save);
                     }
                     Write::Change(change, _) => changes.push(change.clone()),
-                    Write::Progress => changes.push(SleepChange::Progress(self.sleep.progress.lock().take())),
+                    Write::Progress => changes.push(SleepChange::Progress(self.progress.lock().take())),
                     Write::Flush(_) => {}
                 }
             }
-            let Err(error) = self.storage().sleeping().apply(self.sleep.server(), &changes).await else {
-                let cx = self.context();
+            let Err(error) = self.storage.sleeping().apply(self.server(), &changes).await else {
+                let cx = router.context();
                 for session in saved {
-                    for feature in self.features().iter() {
+                    for feature in router.features().iter() {
                         feature.session_recorded(&cx, session).await;
                     }
                 }
@@ -319,18 +346,27 @@ impl Router {
     }
 
     /// The record of a session as it is now; `None` if the session has ended or moved meanwhile.
-    fn save_of(&self, session: &Arc<Session>) -> Option<SleepChange> {
+    fn save_of(&self, router: &Router, session: &Arc<Session>) -> Option<SleepChange> {
         let is_recorded = {
-            let mut state = session.sleep.0.lock();
+            let mut state = sleep_state(session).lock();
             state.is_queued = false;
             state.is_recorded
         };
-        let here = self.directory().find(&session.jid).filter(|_| self.is_active());
+        let here = self.directory.find(&session.jid).filter(|_| router.is_active());
         here.filter(|here| is_recorded && Arc::ptr_eq(here, session) && !session.inbox.is_closed())?;
         let record = Record::encode(session)?;
         // Each presence of the client causes a write.
         session.add_cost(record.len());
         Some(SleepChange::Save(identify(session)?, record))
+    }
+
+    pub(super) fn server(&self) -> &str {
+        self.server.get().map_or("", String::as_str)
+    }
+
+    /// Sets the key that this server has in the registry, before it serves clients. Its records get that key.
+    pub fn set_server_key(&self, key: &str) {
+        self.server.get_or_init(|| key.to_owned());
     }
 }
 

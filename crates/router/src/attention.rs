@@ -56,7 +56,7 @@ fn is_offer(child: &Child) -> bool {
 
 /// Whether a room sends a message from its history (XEP-0045 §7.2.14). The delay then names the room, or the author in
 /// older rooms. A client that sends late names nobody, and a server that is late names itself.
-pub(crate) fn is_history(stanza: &Stanza) -> bool {
+pub fn is_history(stanza: &Stanza) -> bool {
     let (Kind::Message(MessageType::Groupchat), Some(room)) = (stanza.kind, &stanza.from) else {
         return false;
     };

@@ -11,15 +11,16 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use protocol::{
     Child, Condition, Element, ErrorType, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::datetime,
 };
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use storage::{Clock, SystemClock};
+use router::{ClusterState, Core, EnteredRoom, Router, Session, Standing, TrustPolicy};
+use serde::{Deserialize, Serialize};
+use storage::{Clock, Storage, SystemClock};
 use tokio::time::Instant;
 
-use crate::{Router, Session, peers::entry};
+use super::{backlog::is_of_no_use_later, kept::note_history, restore_rooms, sleep_state};
+use crate::Records;
 
 /// Maximum number of rooms. A session sends presence to no more addresses.
 const ROOMS_MAX: usize = 1000;
@@ -37,46 +38,6 @@ pub(super) const PING_ID: &str = "sleep-ping";
 /// The rooms of one session.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct EnteredRooms(pub(super) Vec<EnteredRoom>);
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct EnteredRoom {
-    /// The room, with the nickname.
-    #[serde(serialize_with = "entry::write", deserialize_with = "entry::read")]
-    occupant: Jid,
-    /// Content of the client's last presence for the room, and the `<x/>` with its password.
-    #[serde(serialize_with = "write_children", deserialize_with = "read_children")]
-    presence: Box<[Child]>,
-    standing: Standing,
-    /// Hash of the user's occupant ID (XEP-0421), if the room has such IDs.
-    occupant_id: Option<NonZeroU64>,
-    /// Whether the room has an archive (XEP-0313) that lasts, if it has been asked.
-    pub(super) has_archive: Option<bool>,
-    /// Whether everybody in the room sees the real JIDs of all others.
-    pub(super) is_non_anonymous: bool,
-    /// Strangers whose real JIDs the room has shown. They come before it says whether it is non-anonymous.
-    #[serde(skip)]
-    pub(super) strangers: Box<[Jid]>,
-    /// Time up to which the session has the room's messages, in microseconds since 1970.
-    pub(super) complete_until: i64,
-    /// Time of the next ping or entry, while the session sleeps.
-    #[serde(skip)]
-    due: Option<Instant>,
-    /// Pings or entries since the room has confirmed that the session is in it.
-    #[serde(skip)]
-    attempts: u8,
-    /// Whether the session has entered again, and the room has not answered yet.
-    #[serde(skip)]
-    is_entry_open: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Standing {
-    /// The client has asked to enter.
-    Entering,
-    Occupant,
-    /// The session is out of the room, and nobody has wanted that.
-    Dropped,
-}
 
 /// What a room's presence says about the session.
 #[derive(Debug, PartialEq, Eq)]
@@ -268,7 +229,17 @@ impl EnteredRooms {
     }
 }
 
-impl EnteredRoom {
+/// Keeps a session in one room.
+trait Rejoin {
+    fn new(occupant: Jid) -> Self;
+    fn set_presence(&mut self, presence: &Stanza);
+    fn set_dropped(&mut self);
+    fn retry_delay(&self) -> Duration;
+    fn ping(&self) -> Stanza;
+    fn entry(&self) -> Stanza;
+}
+
+impl Rejoin for EnteredRoom {
     fn new(occupant: Jid) -> Self {
         Self {
             occupant,
@@ -324,15 +295,32 @@ impl EnteredRoom {
     }
 }
 
-impl Router {
+/// Tracks the rooms that each session is in, and delivers the room messages that were kept for its device.
+pub(crate) struct RoomTracker {
+    pub(super) storage: Storage,
+    cluster_state: Arc<ClusterState>,
+    pub(super) trust_policy: Arc<TrustPolicy>,
+    pub(super) records: Arc<Records>,
+}
+
+impl RoomTracker {
+    pub(crate) fn new(core: &Core, records: &Arc<Records>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            cluster_state: core.cluster_state.clone(),
+            trust_policy: core.trust_policy.clone(),
+            records: records.clone(),
+        }
+    }
+
     /// Notes presence that a client sends, before it is sent.
     pub(crate) fn note_sent_presence(&self, session: &Session, presence: &Stanza) {
-        session.sleep.0.lock().rooms.note_sent(presence);
+        sleep_state(session).lock().rooms.note_sent(presence);
     }
 
     /// Forgets a room that a client has asked to enter, because its presence was refused.
     pub(crate) fn note_refused_presence(&self, session: &Session, presence: &Stanza) {
-        let rooms = &mut session.sleep.0.lock().rooms;
+        let rooms = &mut sleep_state(session).lock().rooms;
         if let Some(to) = presence.to.as_ref().filter(|to| !rooms.is_occupant(to)) {
             rooms.remove(to);
         }
@@ -340,12 +328,12 @@ impl Router {
 
     /// Notes presence for the full JID of a session. A room may tell it that it has entered or left. Returns whether its
     /// client has entered.
-    pub(crate) fn note_room_presence(self: &Arc<Self>, session: &Arc<Session>, presence: &Stanza) -> bool {
+    pub(crate) fn note_room_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool {
         let (Some(from), Some(news)) = (&presence.from, News::of(presence)) else {
             return false;
         };
         let is_asleep = session.is_asleep();
-        let mut state = session.sleep.0.lock();
+        let mut state = sleep_state(session).lock();
         let describe = |room: &mut EnteredRoom| (room.occupant.clone(), room.standing);
         let before = state.rooms.find(from).map(describe);
         let created = state.rooms.note_news(from, &news, is_asleep);
@@ -372,30 +360,30 @@ impl Router {
         if let Some(occupant) = created {
             session.remove_directed(&occupant);
             let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
-            let router = self.clone();
-            (self.cluster_state()).spawn(async move { router.route(leaving.to(occupant)).await });
+            let router = router.clone();
+            self.cluster_state
+                .spawn(async move { router.route(leaving.to(occupant)).await });
         }
         if must_write {
-            self.update_record(session);
+            self.records.update_record(router, session);
         }
         has_entered
     }
-}
 
-impl Session {
-    /// Whether the session is in the room of this address, or has asked to enter it.
-    pub(crate) fn is_in_room_of(&self, address: &Jid) -> bool {
-        self.sleep.0.lock().rooms.find(address).is_some()
+    /// Whether a session has a use for a stanza that is not stored.
+    pub(crate) fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
+        self.note_room_viewers(session, stanza);
+        // The connection of a phone may be dead long before that is noticed.
+        let is_behind = session.has_push() && !session.inbox.is_nearly_empty(stanza.size());
+        if is_behind && is_of_no_use_later(stanza) {
+            return false;
+        }
+        note_history(session, stanza)
     }
 
-    /// Whether the user has written a message of a room: under the session's nickname, or with another client under
-    /// another one.
-    pub(crate) fn is_author_of(&self, message: &Stanza) -> bool {
-        let Some(from) = &message.from else { return false };
-        let mut state = self.sleep.0.lock();
-        state.rooms.find(from).is_some_and(|room| {
-            room.occupant == *from || room.occupant_id.is_some() && room.occupant_id == occupant_id(message)
-        })
+    /// Restores the rooms of a session that has moved here.
+    pub(crate) fn adopt_rooms(&self, session: &Session, rooms: Vec<EnteredRoom>) {
+        restore_rooms(session, EnteredRooms(rooms));
     }
 }
 
@@ -405,13 +393,19 @@ fn occupant_id(stanza: &Stanza) -> Option<NonZeroU64> {
     NonZeroU64::new(BuildHasherDefault::<DefaultHasher>::default().hash_one(id))
 }
 
-fn write_children<S: Serializer>(children: &[Child], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(children.iter().map(|child| &child.bytes()[..]))
+/// Whether the session is in the room of this address, or has asked to enter it.
+pub(crate) fn is_in_room_of(session: &Session, address: &Jid) -> bool {
+    sleep_state(session).lock().rooms.find(address).is_some()
 }
 
-fn read_children<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[Child]>, D::Error> {
-    let children = Vec::<Vec<u8>>::deserialize(deserializer)?.into_iter();
-    Ok(children.map(Bytes::from).map(Child::from_canonical).collect())
+/// Whether the user has written a message of a room: under the session's nickname, or with another client under
+/// another one.
+pub(crate) fn is_author_of(session: &Session, message: &Stanza) -> bool {
+    let Some(from) = &message.from else { return false };
+    let mut state = sleep_state(session).lock();
+    state.rooms.find(from).is_some_and(|room| {
+        room.occupant == *from || room.occupant_id.is_some() && room.occupant_id == occupant_id(message)
+    })
 }
 
 #[cfg(test)]

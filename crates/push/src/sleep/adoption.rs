@@ -9,14 +9,15 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use protocol::{Condition, Jid, StreamCondition, StreamError};
+use router::{Account, Router, Session, SessionEntry, TransferredSession};
 use storage::{Clock, NodeStatus, Server, SleepingSession, StorageError, SystemClock, WakeProgress};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
 
-use super::{Ending, Lost, Sleeper, Stream, record::Record};
-use crate::{Account, Router, Session, SessionEntry, peers::TransferredSession};
+use super::{Ending, Lost, Sleeper, Stream, record::Record, restore_rooms, sleep_state};
+use crate::Hibernator;
 
 /// Time between two searches for sessions without a node. A change of the cluster starts one at once.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
@@ -49,45 +50,40 @@ struct Former<'a> {
     progress: &'a Arc<WakeProgress>,
 }
 
-impl Router {
-    /// Sets the key that this server has in the registry, before it serves clients. Its records get that key.
-    pub fn set_server_key(&self, key: &str) {
-        self.sleep.server.get_or_init(|| key.to_owned());
-    }
-
+impl Hibernator {
     /// Adopts the sessions that have lost their node, as long as the server runs.
-    pub async fn adopt_sessions(self: Arc<Self>) {
+    pub async fn adopt_sessions(&self, router: &Arc<Router>) {
         let (mut scope, mut clean_up_at) = (Scope::OwnShare, Instant::now() + SEARCH_INTERVAL);
-        while !self.sleep.is_stopping() {
-            self.until_active().await;
-            let mut result = self.search(scope).await;
+        while !self.is_stopping() {
+            router.until_active().await;
+            let mut result = self.search(router, scope).await;
             if result.is_ok() && Instant::now() >= clean_up_at {
                 clean_up_at += CLEAN_UP_INTERVAL;
-                let sleeping = self.storage().sleeping();
-                result = sleeping.delete_older(self.storage().cutoff_days(KEEP_DAYS)).await;
+                let sleeping = self.storage.sleeping();
+                result = sleeping.delete_older(self.storage.cutoff_days(KEEP_DAYS)).await;
             }
             if let Err(error) = &result {
                 tracing::warn!(target: "router", %error, "could not read sleeping sessions; retrying in 2 s");
             }
             let is_complete = result.is_ok() && scope == Scope::All;
             let pause = if is_complete { SEARCH_INTERVAL } else { SHARE_TIME };
-            scope = match timeout(pause, self.sleep.nodes_changed.notified()).await {
+            scope = match timeout(pause, self.nodes_changed.notified()).await {
                 Ok(()) => Scope::OwnShare,
                 Err(_) => Scope::All,
             };
         }
     }
 
-    async fn search(self: &Arc<Self>, scope: Scope) -> Result<(), StorageError> {
-        let sleeping = self.storage().sleeping();
+    async fn search(&self, router: &Arc<Router>, scope: Scope) -> Result<(), StorageError> {
+        let sleeping = self.storage.sleeping();
         let keys = sleeping.servers().await?;
-        let servers = match keys.iter().all(|key| key == self.sleep.server()) {
+        let servers = match keys.iter().all(|key| key == self.records.server()) {
             true => Vec::new(),
-            false => self.storage().cluster().servers().await?,
+            false => self.storage.cluster().servers().await?,
         };
         for key in &keys {
             let server = servers.iter().find(|server| server.server_key == *key);
-            let is_own = key == self.sleep.server();
+            let is_own = key == self.records.server();
             if !is_own && server.is_some_and(|server| self.is_serving(server)) {
                 continue;
             }
@@ -98,10 +94,10 @@ impl Router {
                 continue;
             }
             // The record of a session that has just ended here must be gone.
-            self.flush_records().await;
+            self.records.flush_records(router).await;
             let progress = &Arc::new(sleeping.progress(key).await?);
             let former = Former { key, progress };
-            let adopt = |session| async move { self.adopt(&session, former).await };
+            let adopt = |session| async move { self.adopt(router, &session, former).await };
             // After an error the others go on: one that is cancelled would leave a session without a task.
             let adoptions = stream::iter(sessions).map(adopt).buffer_unordered(CONCURRENT_ADOPTIONS);
             adoptions
@@ -113,7 +109,7 @@ impl Router {
 
     /// Whether another server may still have its sessions.
     fn is_serving(&self, server: &Server) -> bool {
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         let is_member = matches!(
             server.state.node_status,
             NodeStatus::Member | NodeStatus::Draining | NodeStatus::Fenced
@@ -125,7 +121,7 @@ impl Router {
     }
 
     fn is_own_share(&self, session: &SleepingSession) -> bool {
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         let (me, others) = (peers.me(), peers.nodes());
         let mut hasher = DefaultHasher::new();
         session.jid.hash(&mut hasher);
@@ -134,19 +130,24 @@ impl Router {
 
     /// Whether a session of this node has the record, or is about to replace it.
     fn has_recorded(&self, record: &SleepingSession) -> bool {
-        let session = record.jid.parse().ok().and_then(|jid| self.directory().find(&jid));
-        session.is_some_and(|session| session.sleep.0.lock().is_recorded)
+        let session = record.jid.parse().ok().and_then(|jid| self.directory.find(&jid));
+        session.is_some_and(|session| sleep_state(&session).lock().is_recorded)
     }
 
     /// Creates a session from its record, unless its device has another one by now.
-    async fn adopt(self: &Arc<Self>, stored: &SleepingSession, former: Former<'_>) -> Result<(), StorageError> {
-        let (sleeping, me) = (self.storage().sleeping(), self.sleep.server());
+    async fn adopt(
+        &self,
+        router: &Arc<Router>,
+        stored: &SleepingSession,
+        former: Former<'_>,
+    ) -> Result<(), StorageError> {
+        let (sleeping, me) = (self.storage.sleeping(), self.records.server());
         let Ok(jid) = stored.jid.parse::<Jid>() else {
             return sleeping.delete(stored, former.key).await;
         };
-        let elsewhere = self.cluster_state().remote_sessions.find(&jid);
-        let is_lost = |entry: &SessionEntry| !self.cluster_state().peers().nodes().contains(&entry.node);
-        if self.sleep.is_stopping() || self.has_recorded(stored) || elsewhere.as_deref().is_some_and(is_lost) {
+        let elsewhere = self.session_table.find_remote(&jid);
+        let is_lost = |entry: &SessionEntry| !self.cluster_state.peers().nodes().contains(&entry.node);
+        if self.is_stopping() || self.has_recorded(stored) || elsewhere.as_deref().is_some_and(is_lost) {
             return Ok(());
         }
         if self.session_table.is_bound(&jid) {
@@ -160,12 +161,12 @@ impl Router {
         if former.key != me && !sleeping.take_over(stored, former.key, me).await? {
             return Ok(());
         }
-        let account = self.accounts().find(&jid.to_bare()).await?;
+        let account = self.accounts.find(&jid.to_bare()).await?;
         let Some(account) = account.filter(|account| account.id == stored.account) else {
             return sleeping.delete(stored, me).await;
         };
-        account.profile(self.storage()).await?;
-        match self.revive(&account, record, former.progress).await {
+        account.profile(&self.storage).await?;
+        match self.revive(router, &account, record, former.progress).await {
             // The password has changed, or the account is locked.
             Err(Condition::NotAuthorized) => sleeping.delete(stored, me).await,
             // The next search tries again, or finds a new session.
@@ -175,7 +176,8 @@ impl Router {
 
     /// Binds the session of a record, and starts its task. A session whose time is over ends there, and so leaves its rooms.
     async fn revive(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Arc<Account>,
         mut record: Record,
         progress: &Arc<WakeProgress>,
@@ -187,36 +189,36 @@ impl Router {
             .session_table
             .new_session(record.entry.jid.clone(), account, record.client());
         session.restore(&record.entry, record.snapshot);
-        session.restore_rooms(record.rooms);
+        restore_rooms(&session, record.rooms);
         session.stats.set_connected(false);
-        let since = session.restore_stream(&mut record.stream, now);
-        self.bind_adopted(&session).await.map_err(|error| error.condition)?;
-        self.on_disconnected(&session);
-        let cx = self.context();
-        for feature in self.features().iter() {
+        let since = restore_stream(&session, &mut record.stream, now);
+        router.bind_adopted(&session).await.map_err(|error| error.condition)?;
+        router.on_disconnected(&session);
+        let cx = router.context();
+        for feature in router.features().iter() {
             feature.session_moved(&cx, &session).await;
         }
-        let mut sleeper = Sleeper::new(self, &session, since, complete_until);
+        let mut sleeper = Sleeper::new(router, &session, since, complete_until);
         sleeper.note_absence(record.is_last, progress);
-        self.start_adopted(&session, sleeper);
+        self.start_adopted(router, &session, sleeper);
         Ok(())
     }
 
-    fn start_adopted(self: &Arc<Self>, session: &Arc<Session>, sleeper: Sleeper) {
+    fn start_adopted(&self, router: &Arc<Router>, session: &Arc<Session>, sleeper: Sleeper) {
         monitoring::SESSIONS_ADOPTED.increment();
-        self.update_record(session);
+        self.records.update_record(router, session);
         tokio::spawn(sleeper.run(VecDeque::new()));
     }
 
     /// Lets the sessions that sleep now leave this node, because it stops: they move to other nodes, or wait in the
     /// database.
-    pub async fn send_sleepers_away(&self) {
-        self.sleep.is_stopping.store(true, Ordering::Release);
-        let sleeping = stream::iter(self.directory().all());
+    pub(crate) async fn send_sleepers_away(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+        let sleeping = stream::iter(self.directory.all());
         let leaving = sleeping.for_each_concurrent(CONCURRENT_MOVES, |session| async move {
             let (leave, left) = oneshot::channel();
             {
-                let mut state = session.sleep.0.lock();
+                let mut state = sleep_state(&session).lock();
                 if !state.is_asleep() {
                     return;
                 }
@@ -232,43 +234,43 @@ impl Router {
     }
 
     /// Moves a sleeping session to another node. Returns false if it is still here.
-    pub(super) async fn move_sleeping(self: &Arc<Self>, session: &Arc<Session>) -> bool {
-        let nodes = self.cluster_state().peers().nodes();
+    pub(super) async fn move_sleeping(&self, router: &Arc<Router>, session: &Arc<Session>) -> bool {
+        let nodes = self.cluster_state.peers().nodes();
         let turn = usize::try_from(session.generation).unwrap_or(0);
         let node = turn.checked_rem(nodes.len()).map(|place| nodes[place]);
-        match node.filter(|_| self.is_active()).zip(Record::encode(session)) {
-            Some((node, record)) => self.offer_session(node, session, record).await,
+        match node.filter(|_| router.is_active()).zip(Record::encode(session)) {
+            Some((node, record)) => router.offer_session(node, session, record).await,
             None => false,
         }
     }
 
     /// Takes over a sleeping session from a node that stops. Returns whether it is here now.
-    pub(crate) async fn take_sleeping(self: &Arc<Self>, transferred: TransferredSession) -> bool {
-        let record = Record::decode(&transferred.state).filter(|_| self.is_active() && !self.sleep.is_stopping());
+    pub(crate) async fn take_sleeping(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool {
+        let record = Record::decode(&transferred.state).filter(|_| router.is_active() && !self.is_stopping());
         let Some(mut record) = record else { return false };
-        let Ok(Some(account)) = self.accounts().find(&record.entry.jid.to_bare()).await else {
+        let Ok(Some(account)) = self.accounts.find(&record.entry.jid.to_bare()).await else {
             return false;
         };
-        if account.profile(self.storage()).await.is_err() {
+        if account.profile(&self.storage).await.is_err() {
             return false;
         }
-        let Ok((session, _)) = self.install_transferred(&account, record.client(), transferred).await else {
+        let Ok((session, _)) = router.install_transferred(&account, record.client(), transferred).await else {
             return false;
         };
         let now = SystemClock.now_micros();
-        let since = session.restore_stream(&mut record.stream, now);
-        self.on_disconnected(&session);
-        self.start_adopted(&session, Sleeper::new(self, &session, since, now));
+        let since = restore_stream(&session, &mut record.stream, now);
+        router.on_disconnected(&session);
+        self.start_adopted(router, &session, Sleeper::new(router, &session, since, now));
         true
     }
 
     /// Ends a session without a word, because another node has adopted it while this one was cut off. Returns false if
     /// `other` is a new session with the same full JID.
     pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
-        let is_recorded = session.sleep.0.lock().is_recorded;
+        let is_recorded = sleep_state(session).lock().is_recorded;
         let is_adopted = is_recorded && other.bound_at_micros == session.client.bound_at_micros;
         if is_adopted {
-            session.sleep.0.lock().ending = Ending::AdoptedElsewhere;
+            sleep_state(session).lock().ending = Ending::AdoptedElsewhere;
             let text = "the server was cut off from its cluster";
             session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
         }
@@ -276,17 +278,15 @@ impl Router {
     }
 }
 
-impl Session {
-    /// Gives an adopted session its stream. Returns the time since which it sleeps, in microseconds since 1970.
-    fn restore_stream(&self, stream: &mut Stream, now: i64) -> i64 {
-        let unknown = Lost {
-            at: now,
-            handled: None,
-            unacked: Vec::new(),
-        };
-        let since = stream.lost.get_or_insert(unknown).at;
-        let mut state = self.sleep.0.lock();
-        (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
-        since
-    }
+/// Gives an adopted session its stream. Returns the time since which it sleeps, in microseconds since 1970.
+fn restore_stream(session: &Session, stream: &mut Stream, now: i64) -> i64 {
+    let unknown = Lost {
+        at: now,
+        handled: None,
+        unacked: Vec::new(),
+    };
+    let since = stream.lost.get_or_insert(unknown).at;
+    let mut state = sleep_state(session).lock();
+    (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
+    since
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use protocol::{Condition, StanzaError};
-use router::{Account, Context, Request};
 use storage::StorageError;
 
+use crate::{Account, Context, Request};
+
 /// The account whose data a request concerns. A guest has none, because nothing is stored for guests.
-pub(crate) fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
+pub fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
     match &request.account {
         Some(account) if !account.is_anonymous => Ok(account),
         _ => Err(StanzaError::with_text(
@@ -19,7 +20,7 @@ pub(crate) fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
 
 /// Error for data that was not stored. If it is too large, the condition is `too_large`; otherwise the database does
 /// not answer.
-pub(crate) fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condition) -> StanzaError {
+pub fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condition) -> StanzaError {
     match error {
         StorageError::TooLarge { .. } => StanzaError::with_text(too_large, error.to_string()),
         StorageError::Nul => StanzaError::new(Condition::NotAcceptable),
@@ -28,12 +29,12 @@ pub(crate) fn storage(cx: &Context, what: &str, error: &StorageError, too_large:
 }
 
 /// Error for `get` if the payload allows only `set`, or the other way round.
-pub(crate) fn wrong_type() -> StanzaError {
+pub fn wrong_type() -> StanzaError {
     StanzaError::with_text(Condition::BadRequest, "the IQ has the wrong type for its payload")
 }
 
 /// Error for a sender who may not see the account. It is the same if the account does not exist.
-pub(crate) fn hidden_account(request: &Request) -> StanzaError {
+pub fn hidden_account(request: &Request) -> StanzaError {
     let condition = if request.is_set() {
         Condition::Forbidden
     } else {

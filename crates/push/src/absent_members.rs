@@ -7,19 +7,11 @@
 //! way that Tigase has defined. Everybody else gets the error of RFC 6121 §8.5.2.1.1 for a groupchat message to a bare
 //! JID.
 
-use std::{
-    collections::HashMap,
-    hash::{BuildHasher, RandomState},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
+use futures_util::future::BoxFuture;
 use protocol::{
-    Child, Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns,
+    Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns,
     xep::{
         data_forms::Form,
         hints::Hint,
@@ -27,49 +19,13 @@ use protocol::{
         stanza_id::StanzaId,
     },
 };
-use storage::StorageError;
-
-use crate::{
-    Account, Context, Flow, Router, Session, Step, UndeliveredMessage, Verdict, must_see, push::is_history,
-    recent_recipients::RecentRecipients, unavailable,
+use router::{
+    Account, Accounts, Core, Directory, Flow, Hosts, Router, Session, SessionTable, Step, Tracer, TrustPolicy,
+    UndeliveredMessage, Verdict, is_history, must_see, unavailable,
 };
+use storage::{Storage, StorageError};
 
-/// Rooms of other servers and of components with which an account has registered.
-#[derive(Debug, Default)]
-pub(crate) struct RegisteredRooms {
-    /// The user's nickname, by the bare JID of the room.
-    nicks: ArcSwap<HashMap<String, String>>,
-    /// Rooms whose registration form a client on this node waits for.
-    asked: Mutex<RecentRecipients>,
-    /// Hash of the last message for an occupant that has woken devices. Each device in the room gets the message.
-    last_message: AtomicU64,
-    hasher: RandomState,
-}
-
-impl RegisteredRooms {
-    pub(crate) fn set(&self, rooms: Vec<(String, String)>) {
-        self.nicks.store(Arc::new(rooms.into_iter().collect()));
-    }
-
-    /// All rooms, each with the user's nickname.
-    pub(crate) fn list(&self) -> Vec<(String, String)> {
-        HashMap::clone(&self.nicks.load()).into_iter().collect()
-    }
-
-    pub(crate) fn contains(&self, room: &str) -> bool {
-        self.nicks.load().contains_key(room)
-    }
-
-    /// Notes a message for an occupant. Returns false if another device has just got it.
-    fn note_message(&self, message: &Stanza, room: &Jid) -> bool {
-        let body = message.find("body", ns::CLIENT).map(Child::text);
-        let stanza_id = StanzaId::find(message, room).map(|id| id.id);
-        let hash = self
-            .hasher
-            .hash_one((&message.from, message.id.as_deref(), stanza_id, body));
-        self.last_message.swap(hash, Ordering::Relaxed) != hash
-    }
-}
+use crate::{Waker, sleep::is_in_room_of};
 
 /// Whether a member wants the messages of a room while absent.
 enum Registration {
@@ -86,10 +42,34 @@ impl Registration {
     }
 }
 
-/// Registrations.
-impl Router {
+/// Wakes the devices of room members who are not in the room.
+pub struct AbsentMembers {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    session_table: Arc<SessionTable>,
+    trust_policy: Arc<TrustPolicy>,
+    tracer: Arc<Tracer>,
+    waker: Arc<Waker>,
+}
+
+impl AbsentMembers {
+    pub(crate) fn new(core: &Core, waker: &Arc<Waker>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            session_table: core.session_table.clone(),
+            trust_policy: core.trust_policy.clone(),
+            tracer: core.tracer.clone(),
+            waker: waker.clone(),
+        }
+    }
+
     /// Stage: tracks a client's registration with a remote room.
-    pub fn track_registration<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_registration<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let is_request = matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set));
         if !is_request || !flow.stanza.has("query", ns::REGISTER) {
             return Verdict::Continue;
@@ -104,7 +84,7 @@ impl Router {
         };
         let asked = &sender.account.registered_rooms.asked;
         if flow.stanza.kind == Kind::Iq(IqType::Get) {
-            if sender.is_in_room_of(room) {
+            if is_in_room_of(sender, room) {
                 asked.lock().add(room);
             }
             return Ok(());
@@ -122,7 +102,7 @@ impl Router {
     }
 
     /// Stage: reads a remote room's registration form on its way to a client on this node.
-    pub fn track_form<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_form<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if !is_registration_form(&flow.stanza) {
             return Verdict::Continue;
         }
@@ -137,10 +117,10 @@ impl Router {
 
     /// Notes a room's answer that the user gets its messages already. Snikket's rooms send them without a request, so
     /// the app makes none. The session must be in the room, and must have asked for the form.
-    pub(crate) async fn note_registration_form(&self, session: &Session, answer: &Stanza) {
+    async fn note_registration_form(&self, session: &Session, answer: &Stanza) {
         let (account, asked) = (&session.account, &session.account.registered_rooms.asked);
         let Some(room) = &answer.from else { return };
-        if !session.is_in_room_of(room) || !session.has_asked_for(answer) || !asked.lock().contains(room) {
+        if !is_in_room_of(session, room) || !session.has_asked_for(answer) || !asked.lock().contains(room) {
             return;
         }
         asked.lock().remove(room);
@@ -157,7 +137,7 @@ impl Router {
         let query = iq.find("query", ns::REGISTER)?;
         if !room.is_bare()
             || room.local().is_none()
-            || self.hosts().contains(room.domain())
+            || self.hosts.contains(room.domain())
             || self.trust_policy.is_relay(room)
         {
             return None;
@@ -184,7 +164,7 @@ impl Router {
         }
         account
             .change_profile(async {
-                let storage = self.storage();
+                let storage = &self.storage;
                 storage
                     .rooms()
                     .set_registration(account.id, room.as_str(), nick)
@@ -194,12 +174,9 @@ impl Router {
             })
             .await
     }
-}
 
-/// Messages.
-impl Router {
     /// Stage: wakes absent devices for a groupchat message from a registered room. Consumes one for the bare JID.
-    pub fn take_room_message<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn take_room_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let message = &flow.stanza;
         let (Kind::Message(MessageType::Groupchat), 0, Some(account)) = (message.kind, flow.hops, &flow.recipient)
         else {
@@ -215,37 +192,49 @@ impl Router {
             if is_archived(message) {
                 self.tracer.trace(message, Step::StoredInRoom);
             }
-            return Verdict::wait(async move { self.deliver_to_absent(account, message, &[]).await.map(|()| false) });
+            return Verdict::wait(async move {
+                self.deliver_to_absent(router, account, message, &[])
+                    .await
+                    .map(|()| false)
+            });
         }
         // While one device is in the room, the room sends nothing to the bare JID. The others need the message anyway.
-        let sessions = self.directory().sessions(to.bare_str());
+        let sessions = self.directory.sessions(to.bare_str());
         let is_own = from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
         let is_new = !is_own && !is_history(message) && must_see(message);
         if is_new && account.registered_rooms.note_message(message, &from.to_bare()) {
             // The rooms of a session on another node are not known here.
             let elsewhere = self.session_table.remote_sessions(&account.jid);
-            let here = sessions.iter().filter(|session| session.is_in_room_of(from));
+            let here = sessions.iter().filter(|session| is_in_room_of(session, from));
             let present = here
                 .map(|session| &session.jid)
                 .chain(elsewhere.iter().map(|entry| &entry.jid));
             let present: Vec<&str> = present.filter_map(Jid::resource).collect();
-            self.wake_devices(account, message, |resource| present.contains(&resource));
+            self.waker
+                .wake_devices(router, account, message, |resource| present.contains(&resource));
         }
         Verdict::Continue
     }
 
     /// `present` has the full JIDs of the account that are in the room.
     async fn deliver_to_absent(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Arc<Account>,
         message: &Stanza,
         present: &[Jid],
     ) -> Result<(), StanzaError> {
         let is_present = |resource: &str| present.iter().any(|jid| jid.resource() == Some(resource));
-        self.wake_devices(account, message, is_present);
+        self.waker.wake_devices(router, account, message, is_present);
         let must_store =
             present.is_empty() && must_see(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
-        let Some(feature) = self.features().ports().message_store.as_deref().filter(|_| must_store) else {
+        let Some(feature) = router
+            .features()
+            .ports()
+            .message_store
+            .as_deref()
+            .filter(|_| must_store)
+        else {
             return Ok(());
         };
         let message = UndeliveredMessage {
@@ -254,29 +243,27 @@ impl Router {
             is_counted: false,
             is_new: false,
         };
-        feature.store_message(&self.context(), Some(account), message).await?;
+        feature.store_message(&router.context(), Some(account), message).await?;
         Ok(())
     }
-}
 
-/// Whether a stanza may be the registration form of a room.
-pub(crate) fn is_registration_form(stanza: &Stanza) -> bool {
-    stanza.kind == Kind::Iq(IqType::Result) && stanza.has("query", ns::REGISTER)
-}
+    /// Reads a remote room's registration form that another node has routed.
+    pub(crate) fn inspect_forwarded<'a>(
+        &'a self,
+        session: &'a Session,
+        stanza: &'a Stanza,
+    ) -> Option<BoxFuture<'a, ()>> {
+        if !is_registration_form(stanza) {
+            return None;
+        }
+        Some(Box::pin(self.note_registration_form(session, stanza)))
+    }
 
-/// Whether the archive of its room is known to have a message. Prosody may send it before it has given it an ID.
-fn is_archived(message: &Stanza) -> bool {
-    let room = message.from.as_ref().map(Jid::to_bare);
-    !Hint::NoPermanentStore.is_in(message) && room.is_some_and(|room| StanzaId::find(message, &room).is_some())
-}
-
-impl Context {
     /// Passes a message of a local room to a local member who has asked for it. Its recipient is the bare JID.
     /// `present` has the member's full JIDs that are in the room. The room gets no error.
-    pub async fn send_to_absent(&self, message: Stanza, present: &[Jid]) {
-        let router = &self.router;
+    pub(crate) async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]) {
         let Some(to) = &message.to else { return };
-        let found = router.accounts().find(to).await;
+        let found = self.accounts.find(to).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error));
         let Some(account) = found.ok().flatten().filter(|account| !account.is_anonymous) else {
             return;
@@ -284,7 +271,18 @@ impl Context {
         let mut flow = Flow::new(message, None);
         if router.filter_received(&mut flow, &account).await == Ok(true) {
             // A full quota has its own metric.
-            let _ = router.deliver_to_absent(&account, &flow.stanza, present).await;
+            let _ = self.deliver_to_absent(router, &account, &flow.stanza, present).await;
         }
     }
+}
+
+/// Whether a stanza may be the registration form of a room.
+fn is_registration_form(stanza: &Stanza) -> bool {
+    stanza.kind == Kind::Iq(IqType::Result) && stanza.has("query", ns::REGISTER)
+}
+
+/// Whether the archive of its room is known to have a message. Prosody may send it before it has given it an ID.
+fn is_archived(message: &Stanza) -> bool {
+    let room = message.from.as_ref().map(Jid::to_bare);
+    !Hint::NoPermanentStore.is_in(message) && room.is_some_and(|room| StanzaId::find(message, &room).is_some())
 }

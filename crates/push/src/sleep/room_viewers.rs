@@ -1,4 +1,4 @@
-//! Strangers to whom a room has shown the full JID of a session. They may send it requests: see `iq`.
+//! Strangers to whom a room has shown the full JID of a session. They may send it requests: see `router::iq`.
 //!
 //! In a non-anonymous room, everybody sees the real JIDs of all others. So those whose JIDs a client gets there have
 //! got its own, too. That does not hold in other rooms, where a moderator sees without being seen.
@@ -6,9 +6,9 @@
 use std::mem;
 
 use protocol::{Element, Jid, Kind, MessageType, PresenceType, Stanza, ns};
+use router::{Session, is_unusual_sender};
 
-use super::EnteredRooms;
-use crate::{Router, Session, iq::is_unusual_sender};
+use super::{EnteredRooms, rooms::RoomTracker, sleep_state};
 
 /// Maximum number of strangers that a session remembers for one room. The oldest are forgotten.
 const ROOM_MAX: usize = 250;
@@ -17,7 +17,7 @@ const SESSION_MAX: usize = 1000;
 /// Longest JID that is remembered, in bytes.
 const JID_BYTES_MAX: usize = 200;
 
-impl Router {
+impl RoomTracker {
     /// Notes what a room says about real JIDs in a stanza for a session (XEP-0045 §7.2.3, §10.2.1).
     pub(crate) fn note_room_viewers(&self, session: &Session, stanza: &Stanza) {
         let Some(from) = &stanza.from else { return };
@@ -33,7 +33,7 @@ impl Router {
         };
         let x = x.to_element();
         let stranger = self.stranger_in(&x, session).filter(|_| !from.is_bare());
-        let rooms = &mut session.sleep.0.lock().rooms;
+        let rooms = &mut sleep_state(session).lock().rooms;
         if let Some(stranger) = stranger {
             rooms.add_stranger(from, stranger);
         }
@@ -51,21 +51,8 @@ impl Router {
     }
 }
 
-impl Session {
-    /// Whether a room has shown the full JID to this stranger.
-    pub(crate) fn is_shown_to(&self, sender: &Jid) -> bool {
-        let state = self.sleep.0.lock();
-        state.rooms.viewers().any(|viewer| viewer.as_str() == sender.bare_str())
-    }
-
-    /// Bare JIDs of all such strangers.
-    pub(crate) fn room_viewers(&self) -> Vec<String> {
-        self.sleep.0.lock().rooms.viewers().map(Jid::to_string).collect()
-    }
-}
-
 impl EnteredRooms {
-    fn viewers(&self) -> impl Iterator<Item = &Jid> {
+    pub(super) fn viewers(&self) -> impl Iterator<Item = &Jid> {
         let non_anonymous = self.0.iter().filter(|room| room.is_non_anonymous);
         non_anonymous.flat_map(|room| &room.strangers)
     }

@@ -1,0 +1,152 @@
+//! Connects the events of the router and of client streams to this crate's components.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use protocol::{Jid, Stanza};
+use router::{
+    Account, Delivery, DeviceHooks, EnteredRoom, Flow, HibernatedSession, Hibernation, LostStream, Refused, Router,
+    Session, SessionEntry, SleepingStream, TransferredSession,
+};
+use storage::StorageError;
+
+use crate::Devices;
+
+#[async_trait]
+impl DeviceHooks for Devices {
+    fn queue(
+        &self,
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        delivery: Delivery,
+        put: &dyn Fn(Delivery) -> Result<(), Refused>,
+    ) -> Result<(), Refused> {
+        self.waker.watch_queued(router, session, delivery, put)
+    }
+
+    fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
+        self.rooms.is_wanted(session, stanza)
+    }
+
+    fn inspect_forwarded<'a>(&'a self, session: &'a Session, stanza: &'a Stanza) -> Option<BoxFuture<'a, ()>> {
+        self.absent_members.inspect_forwarded(session, stanza)
+    }
+
+    fn stored_offline(&self, flow: &Flow<'_>, account: &Account) {
+        self.waker.trace_no_push(flow, account);
+    }
+
+    fn recipient_gone(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
+        self.waker.wake_ended(router, session, message);
+    }
+
+    async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]) {
+        self.absent_members.send_to_absent(router, message, present).await;
+    }
+
+    fn presence_sending(&self, session: &Session, presence: &Stanza) {
+        self.rooms.note_sent_presence(session, presence);
+    }
+
+    fn presence_refused(&self, session: &Session, presence: &Stanza) {
+        self.rooms.note_refused_presence(session, presence);
+    }
+
+    fn directed_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool {
+        self.rooms.note_room_presence(router, session, presence)
+    }
+
+    fn presence_admitted(&self, session: &Session, stanza: &Stanza) {
+        self.rooms.note_room_viewers(session, stanza);
+    }
+
+    fn room_entered(&self, router: &Arc<Router>, session: &Session) {
+        self.rooms.send_kept(router, session);
+    }
+
+    async fn session_available(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        self.rooms.read_kept(router, session).await;
+    }
+
+    fn session_changed(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        self.records.update_record(router, session);
+    }
+
+    fn disconnected(&self, router: &Arc<Router>, session: &Session) {
+        self.waker.wake_unconfirmed(router, session);
+    }
+
+    fn session_ending(&self, router: &Arc<Router>, session: &Session) -> bool {
+        self.records.end_or_keep_record(router, session)
+    }
+
+    fn moved_away(&self, router: &Arc<Router>, session: &Session) {
+        self.waker.give_up_on_acks(router, session);
+    }
+
+    fn moved_here(&self, session: &Session, rooms: Vec<EnteredRoom>) {
+        self.rooms.adopt_rooms(session, rooms);
+    }
+
+    async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool {
+        self.hibernator.take_sleeping(router, transferred).await
+    }
+
+    fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
+        self.hibernator.yield_to_adopted(session, other)
+    }
+
+    fn sessions_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
+        self.waker.wake_lost(router, lost);
+    }
+
+    fn nodes_changed(&self) {
+        self.hibernator.on_nodes_changed();
+    }
+
+    fn profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>) {
+        self.registrations.review_push(router, account);
+    }
+
+    fn profile_reloaded(&self, router: &Arc<Router>, account: &Account) {
+        self.registrations.notify_of_push(router, account);
+    }
+}
+
+#[async_trait]
+impl Hibernation for Devices {
+    fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, sleep_secs: u32) {
+        self.hibernator.set_resumable(router, session, id, sleep_secs);
+    }
+
+    async fn fall_asleep(
+        &self,
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        stream: LostStream<'_>,
+    ) -> Box<dyn HibernatedSession> {
+        Box::new(self.hibernator.fall_asleep(router, session, stream).await)
+    }
+
+    async fn find_sleeping(&self, router: &Arc<Router>, account: &Account, id: &str, h: u32) -> Option<SleepingStream> {
+        self.records.find_sleeping(router, account, id, h).await
+    }
+
+    async fn assign_push(
+        &self,
+        router: &Arc<Router>,
+        session: &Session,
+        former_resource: Option<&str>,
+    ) -> Result<(), StorageError> {
+        self.registrations.assign_push(router, session, former_resource).await
+    }
+
+    async fn send_sleepers_away(&self) {
+        self.hibernator.send_sleepers_away().await;
+    }
+
+    async fn flush_records(&self, router: &Arc<Router>) {
+        self.records.flush_records(router).await;
+    }
+}

@@ -1,0 +1,123 @@
+//! Devices that do not get a message: they have no session, or their session is not among the recipients.
+
+use std::sync::Arc;
+
+use protocol::{Jid, Stanza, xep::carbons::Carbon};
+use router::{
+    Account, DeliveryObserver, Flow, Router, SessionEntry, Step, Verdict, read_stored, should_copy, should_store,
+};
+use storage::{LogDirection, LogId, PushService};
+
+use super::{Alert, Waker};
+use crate::Devices;
+
+/// The devices that a message wakes, unless their sessions get it.
+struct Unreached {
+    devices: Vec<Arc<PushService>>,
+    alert: Alert,
+}
+
+impl DeliveryObserver for Unreached {
+    fn reached(&mut self, session: &Jid) {
+        self.devices
+            .retain(|device| Some(device.resource.as_str()) != session.resource());
+    }
+
+    fn finished(&self, router: &Arc<Router>, account: &Arc<Account>) {
+        Devices::of(router)
+            .waker
+            .wake(router, account, &self.devices, &self.alert);
+    }
+}
+
+impl Waker {
+    /// Stage: selects the devices to wake if the message does not reach their sessions.
+    pub fn select_devices<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        if let (Some(account), Some(to)) = (&flow.recipient, flow.addressee()) {
+            flow.observer = self.devices_to_wake(router, flow, account, to);
+        }
+        Verdict::Continue
+    }
+
+    /// The account's devices that a message is meant for.
+    fn devices_to_wake(
+        &self,
+        router: &Router,
+        flow: &Flow<'_>,
+        account: &Account,
+        to: &Jid,
+    ) -> Option<Box<dyn DeliveryObserver>> {
+        let mut devices = account.push_devices(|_| true);
+        // A message that is routed again has been decided on. One that is not stored cannot be fetched later. Those of
+        // rooms for absent members take another way: `absent_members`.
+        if devices.is_empty() || flow.hops > 0 || !should_store(&flow.stanza) {
+            return None;
+        }
+        let alert = self.alert(account, None, &flow.stanza)?;
+        if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
+            // It is for one client, as a private message in a room is. Other sessions get their own, or need none. A
+            // device that logs in later finds it in the archive.
+            let is_archived = router.is_archived(account, &flow.stanza, LogDirection::Received);
+            let has_session = |resource: &str| {
+                to.with_resource(resource)
+                    .is_ok_and(|jid| self.session_table.is_bound(&jid))
+            };
+            devices.retain(|device| is_archived && !has_session(&device.resource));
+        }
+        Some(Box::new(Unreached { devices, alert }))
+    }
+
+    /// Wakes a device whose session has ended while another node sent it a stored message.
+    pub(crate) fn wake_ended(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
+        if let Some(account) = self.accounts.cached(session.bare_str()) {
+            self.wake_devices(router, &account, message, |resource| {
+                Some(resource) != session.resource()
+            });
+        }
+    }
+
+    /// Wakes the devices of sessions that were lost with their node, for the messages that this node has sent there and
+    /// that the node has not answered for. Called before these rows are released.
+    pub(crate) fn wake_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
+        for entry in lost {
+            let Some(account) = self.accounts.cached(entry.jid.bare_str()) else {
+                continue;
+            };
+            let rows = account.rows_sent_to(entry.node);
+            if !rows.is_empty() && account.has_push(entry.jid.resource().unwrap_or_default()) {
+                let (router, session) = (router.clone(), entry.jid.clone());
+                self.cluster_state.spawn(async move {
+                    Devices::of(&router)
+                        .waker
+                        .wake_for_rows(&router, &account, &session, &rows)
+                        .await;
+                });
+            }
+        }
+    }
+
+    async fn wake_for_rows(&self, router: &Arc<Router>, account: &Account, session: &Jid, rows: &[LogId]) {
+        match self.storage.log().get_page(account.id.into(), rows).await {
+            Ok((rows, _)) => {
+                let messages = rows
+                    .iter()
+                    .filter_map(|row| read_stored(account, row, self.storage.clock()));
+                messages.for_each(|message| self.wake_ended(router, session, &message));
+            }
+            Err(error) => tracing::warn!(target: "push", %error, "could not read the messages of a lost session"),
+        }
+    }
+
+    /// Records why a stored message wakes no device.
+    pub(crate) fn trace_no_push(&self, flow: &Flow<'_>, account: &Account) {
+        if flow.observer.is_none() && flow.hops == 0 {
+            let has_none = account.push_devices(|_| true).is_empty();
+            let step = if has_none {
+                Step::NoPushService
+            } else {
+                Step::NoPushForKind
+            };
+            self.tracer.trace_flow(flow, step);
+        }
+    }
+}
