@@ -140,7 +140,7 @@ async fn streams_without_a_resource_are_closed_with_the_sessions_of_their_accoun
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let mut wire = login.await.expect("the password is right").wire;
     let reason = StreamError::new(StreamCondition::Reset);
-    assert_eq!(server.router.close_sessions(&account, &reason, None), 0);
+    assert_eq!(server.router.access().close_sessions(&account, &reason, None), 0);
     let error = wire.element().await;
     assert_eq!(condition(&error), "not-authorized", "{}", error.to_xml());
 }

@@ -209,7 +209,7 @@ impl Server {
                 .trace(&delivery.stanza, router::Step::BlockedByServer);
         }
         if let (true, Some(row)) = (is_blocked, delivery.log_id) {
-            self.router.discard_message(session, row);
+            self.router.message_log().discard_message(session, row);
         }
         is_blocked
     }

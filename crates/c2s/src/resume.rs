@@ -144,7 +144,11 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
         // From the log, another client of the account can get them at once.
         let session = bound.session.clone();
         for delivery in bound.undelivered_mut() {
-            server.router.store_delivery(&session, delivery).await;
+            server
+                .router
+                .message_log()
+                .store_delivery(&server.router, &session, delivery)
+                .await;
         }
         bound.keep_due(server.settings().held_presences);
         server.router.on_disconnected(&session);
@@ -235,7 +239,12 @@ pub(crate) async fn take_over(
     };
     resumed.bound.session.set_resumed_by(&client);
     // A change after this finds the session in the directory of this node, and closes it.
-    match server.router.is_login_valid(&resumed.bound.session, &client).await {
+    match server
+        .router
+        .access()
+        .is_login_valid(&resumed.bound.session, &client)
+        .await
+    {
         Ok(true) => {
             resumed.bound.session.set_credentials_version(version);
             Ok(resumed)

@@ -124,12 +124,15 @@ impl Server {
             .zip(stanza.to.as_ref())
             .ok_or(Condition::BadRequest)?;
         let (router, settings) = (&self.router, self.settings.load_full());
-        let (host, privileges) = (router.host_of(to), settings.privileges_of(from.domain()));
+        let (host, privileges) = (
+            router.message_events().host_of(to),
+            settings.privileges_of(from.domain()),
+        );
         let privileges = privileges.filter(|it| it.cover(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
         let (account, inner) = match privileged {
             Privileged::Roster(kind) if privileges.roster.is_some_and(|access| access.allows(kind)) => {
-                let account = router.account_to_act_for(to).await?;
+                let account = router.access().account_to_act_for(to).await?;
                 if kind == IqType::Set {
                     return change_roster(router, &account, stanza).await.map(|()| None);
                 }
@@ -142,11 +145,11 @@ impl Server {
                     .as_ref()
                     .filter(|it| is_message && it.is_bare() && it.domain() == host);
                 let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID of this host"))?;
-                (router.account_to_act_for(sender).await?, message)
+                (router.access().account_to_act_for(sender).await?, message)
             }
             Privileged::Request(Some(request)) => {
                 check_request(privileges, stanza, &request)?;
-                (router.account_to_act_for(to).await?, request)
+                (router.access().account_to_act_for(to).await?, request)
             }
             Privileged::Upload => (self.own_account(from.domain(), host).await?, stanza.clone()),
             Privileged::Message(None) | Privileged::Request(None) => {
@@ -185,7 +188,7 @@ impl Server {
             }
             Some(_) => {}
         }
-        router.account_to_act_for(&jid).await
+        router.access().account_to_act_for(&jid).await
     }
 }
 

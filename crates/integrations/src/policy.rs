@@ -401,7 +401,7 @@ fn is_host(router: &Router, address: &Jid) -> bool {
 
 fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid) -> Case<'a> {
     let party = |jid: &'a Jid| {
-        let host = router.host_of(jid);
+        let host = router.message_events().host_of(jid);
         let is_local = !host.is_empty() || router.services().is_local(jid.domain());
         Party { jid, host, is_local }
     };

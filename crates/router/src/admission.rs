@@ -11,7 +11,10 @@ use std::{
 use limits::{Bound, Full, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{Context, Delivery, FilterResult, Router, Sender, Session, Trust, expects_answer, inbox::Part};
+use crate::{
+    AbuseControl, ClusterState, Context, Core, Delivery, DeviceHooks, FilterResult, Forwarder, Router, Sender, Session,
+    Tracer, Trust, TrustPolicy, expects_answer, inbox::Part,
+};
 
 const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
 const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
@@ -33,7 +36,28 @@ pub(crate) const INBOX: Limit = Limit {
              them are refused, and the session stays.",
 };
 
-impl Router {
+/// Divides each session's inbox between classes of senders.
+pub struct Admission {
+    cluster_state: Arc<ClusterState>,
+    trust_policy: Arc<TrustPolicy>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
+    device_hooks: Arc<dyn DeviceHooks>,
+    abuse_control: Arc<dyn AbuseControl>,
+}
+
+impl Admission {
+    pub(crate) fn new(core: &Core, device_hooks: &Arc<dyn DeviceHooks>, abuse_control: &Arc<dyn AbuseControl>) -> Self {
+        Self {
+            cluster_state: core.cluster_state.clone(),
+            trust_policy: core.trust_policy.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+            device_hooks: device_hooks.clone(),
+            abuse_control: abuse_control.clone(),
+        }
+    }
+
     /// Decides whether a session gets a stanza that has no row in the message log.
     #[must_use]
     pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
@@ -56,14 +80,14 @@ impl Router {
         // may have asked for an answer.
         let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
         if sender.trust.is_stranger() && full == Full::Share && !is_answer {
-            self.note_excess(&sender.jid, &INBOX);
+            self.abuse_control.note_excess(&sender.jid, &INBOX);
         }
         refusal(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Refuse)
     }
 
     /// Like [`Self::admit`], for a stanza that may be a message of a room. A client cannot see that it has missed one. So it
     /// leaves the room, and is told why. It can enter again, and read the room's archive.
-    pub(crate) fn admit_or_leave(self: &Arc<Self>, session: &Session, stanza: &Stanza) -> FilterResult {
+    pub(crate) fn admit_or_leave(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
         if !self.device_hooks.is_wanted(session, stanza) {
             return FilterResult::Drop;
         }
@@ -80,8 +104,9 @@ impl Router {
             self.forwarder
                 .send_to_session(session, removed_from_room(occupant.clone()).to(session.jid.clone()));
             let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
-            let router = self.clone();
-            (self.cluster_state()).spawn(async move { router.route(leaving.to(occupant)).await });
+            let router = router.clone();
+            self.cluster_state
+                .spawn(async move { router.route(leaving.to(occupant)).await });
         }
         decision
     }
@@ -174,9 +199,9 @@ fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
 }
 
 impl Context {
-    /// Decides whether a session gets a stanza of somebody else: [`Router::admit`].
+    /// Decides whether a session gets a stanza of somebody else: [`Admission::admit`].
     #[must_use]
     pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
-        self.router.admit(session, stanza)
+        self.router.admission.admit(session, stanza)
     }
 }

@@ -6,14 +6,17 @@
 
 use std::{
     cmp::Reverse,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use protocol::Stanza;
-use storage::LogId;
+use storage::{LogId, Storage};
 
-use crate::{Account, Router, Session, inbox::Remaining};
+use crate::{Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::Remaining};
 
 /// Maximum time for which new messages wait because another node has not said which stored ones are free.
 const UNKNOWN_MAX: Duration = Duration::from_secs(10);
@@ -54,7 +57,9 @@ impl Router {
         if priority < 0 || session.takes_messages() {
             session.set_available(presence, priority);
         } else {
-            self.make_available_for_messages(session, presence, priority).await;
+            self.replayer
+                .make_available_for_messages(self, session, presence, priority)
+                .await;
         }
         let cx = self.context();
         for feature in self.features().iter() {
@@ -70,50 +75,79 @@ impl Router {
             self.abuse_control.review_held(self, &session.account).await;
         }
     }
+}
+
+/// Replays stored messages to sessions, ahead of newer ones.
+pub struct Replayer {
+    pub(crate) storage: Storage,
+    pub(crate) accounts: Arc<Accounts>,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) cluster_state: Arc<ClusterState>,
+    pub(crate) forwarder: Arc<Forwarder>,
+    features: Arc<Features>,
+    /// Whether the message log could be read at the last attempt.
+    is_log_readable: AtomicBool,
+}
+
+impl Replayer {
+    pub(crate) fn new(core: &Core, features: &Arc<Features>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            forwarder: core.forwarder.clone(),
+            features: features.clone(),
+            is_log_readable: AtomicBool::new(true),
+        }
+    }
 
     /// Makes a session available for messages. It gets the stored ones (XEP-0160 §2) before new ones, so that they stay
     /// in order.
     async fn make_available_for_messages(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         session: &Arc<Session>,
         presence: Arc<Stanza>,
         priority: i8,
     ) {
         let _lock = session.account.delivery_lock().await;
         if !session.skip_replay() {
-            self.replay(session).await;
+            self.replay(router, session).await;
         }
         session.set_available(presence, priority);
     }
 
     /// Sends a session the first messages of its account's log that no other session has. A session that has not taken
     /// an earlier part, or has no connection, asks for them later. The caller holds the account's delivery lock.
-    pub async fn replay(self: &Arc<Self>, session: &Arc<Session>) {
+    pub(crate) async fn replay(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if !session.inbox.postpone_replay() {
-            self.replay_part(session, None).await;
+            self.replay_part(router, session, None).await;
         }
     }
 
     /// Sends a session the next part of the log, for which it has asked.
-    pub(crate) async fn replay_next(self: &Arc<Self>, session: &Arc<Session>) {
+    pub(crate) async fn replay_next(&self, router: &Arc<Router>, session: &Arc<Session>) {
         let account = &session.account;
         {
             let _lock = account.delivery_lock().await;
             match session.inbox.remaining() {
                 // It asks again when its client is back.
                 remaining if !session.stats.is_connected() => return session.inbox.set_remaining(remaining),
-                Remaining::Rows(after) if session.takes_messages() => return self.replay_part(session, after).await,
+                Remaining::Rows(after) if session.takes_messages() => {
+                    return self.replay_part(router, session, after).await;
+                }
                 Remaining::Rows(_) => session.inbox.set_remaining(Remaining::Nothing),
                 Remaining::Nothing | Remaining::Unknown => return,
             }
         }
         // The client takes no messages any more. Other sessions get the rest.
-        self.replay_again(account).await;
+        self.replay_again(router, account).await;
     }
 
     /// Sends a session the part of the log after this row; `None`: from the beginning.
-    async fn replay_part(self: &Arc<Self>, session: &Arc<Session>, after: Option<LogId>) {
-        let Some(feature) = self.features().ports().message_store.as_deref() else {
+    async fn replay_part(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
+        let Some(feature) = self.features.ports().message_store.as_deref() else {
             return session.inbox.set_remaining(Remaining::Nothing);
         };
         if after.is_none() && self.has_other_reader(session) {
@@ -128,7 +162,7 @@ impl Router {
             .load(Ordering::Relaxed)
             .then(|| HeldMessages::of(session));
         session.account.set_has_waiting(false);
-        let end = feature.replay_messages(&self.context(), session, after).await;
+        let end = feature.replay_messages(&router.context(), session, after).await;
         if end != ReplayEnd::Complete || session.inbox.is_closed() {
             session.account.set_has_waiting(true);
         }
@@ -147,7 +181,7 @@ impl Router {
 
     /// Whether another client of the account has got a part of the stored messages, and will ask for the others.
     fn has_other_reader(&self, session: &Session) -> bool {
-        let sessions = self.directory().sessions(session.account.jid.as_str());
+        let sessions = self.directory.sessions(session.account.jid.as_str());
         let mut others = sessions
             .iter()
             .filter(|other| other.generation != session.generation && other.takes_messages());
@@ -156,14 +190,29 @@ impl Router {
 
     /// Sends the stored messages to the account's session with the highest priority, and if that has just ended, to the
     /// next. Those without a connection come last. The caller holds the account's delivery lock.
-    pub async fn replay_to_any(self: &Arc<Self>, account: &Account) {
+    pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
         account.note_waiting_event();
-        let mut sessions = self.directory().sessions(account.jid.as_str());
+        let mut sessions = self.directory.sessions(account.jid.as_str());
         sessions.retain(|session| session.takes_messages());
         sessions.sort_by_key(|session| Reverse((session.stats.is_connected(), session.priority())));
         for session in &sessions {
-            self.replay(session).await;
+            self.replay(router, session).await;
         }
+    }
+
+    /// Holds back new messages for the account's other sessions on this node.
+    pub(crate) fn hold_messages_of_others(&self, session: &Session) -> Vec<HeldMessages> {
+        let mut others = self.directory.sessions(session.account.jid.as_str());
+        others.retain(|other| other.generation != session.generation && other.takes_messages());
+        others.iter().map(HeldMessages::of).collect()
+    }
+
+    /// Gives rows back that a session had and whose messages its client has not got. The account's other sessions get
+    /// them; without one they stay stored.
+    pub(crate) async fn give_back(&self, router: &Arc<Router>, session: &Session, rows: &[LogId]) {
+        rows.iter().for_each(|row| session.account.mark_waiting(*row));
+        self.forwarder.unlock_messages(session, rows);
+        self.replay_again(router, &session.account).await;
     }
 }
 

@@ -4,12 +4,10 @@ use setting::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use storage::{Changed, SessionData, SessionStart, StorageError, within_login_timeout};
+use storage::SessionData;
 use tokio::time::timeout;
 
-use crate::{
-    Account, ClientInfo, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone, resync, unavailable,
-};
+use crate::{Account, ClientInfo, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
 
 /// Policy for a resource that another session of the account has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +42,7 @@ impl Slot for ConflictPolicy {
 
 /// Time that a displaced session has to end and to send its unavailable presence.
 pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for all nodes to write their messages. After it, the state of the archive needs a query of its own.
-const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Attempts to bind when other clients compete for the same resource.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -56,7 +53,7 @@ impl Router {
     /// # Errors
     /// `conflict` if the policy keeps the session that has the resource, `resource-constraint` if the account has too
     /// many sessions and all have a connection, `not-authorized` if the login is no longer valid: see
-    /// [`Self::is_login_valid`].
+    /// [`AccessControl::is_login_valid`](crate::AccessControl::is_login_valid).
     pub async fn bind(
         self: &Arc<Self>,
         account: &Arc<Account>,
@@ -85,7 +82,7 @@ impl Router {
             };
             // Nobody may close a session with a password that is no longer valid.
             if !std::mem::take(&mut binding.is_checked) {
-                self.check_login(&binding.session).await?;
+                self.access.check_login(&binding.session).await?;
             }
             // After it closed a session, an attempt always follows, so that one of the competing clients gets the
             // resource.
@@ -118,101 +115,6 @@ impl Router {
             Err(BindFailure::Holder(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
         }
         Ok(())
-    }
-
-    /// Refuses a session whose login is no longer valid.
-    async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
-        match self.is_login_valid(session, &session.client).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
-        }
-    }
-
-    /// Like [`Self::check_login`]. The same query reads what the session needs; `None` for a guest, and during an outage
-    /// of the database.
-    async fn start_session(self: &Arc<Self>, session: &Session) -> Result<Option<SessionData>, StanzaError> {
-        let account = &session.account;
-        if account.is_anonymous {
-            return Ok(None);
-        }
-        let host = self.hosts().id(account.jid.domain()).ok_or_else(outdated_login)?;
-        let (accounts, waiting_events) = (self.storage().accounts(), account.waiting_events());
-        // Without another session, nobody adds a message to the archive that this one would not get.
-        let with_archive = session.client.is_bind2
-            && self.session_table.is_only_session(session)
-            && matches!(
-                timeout(COMPLETE_LOG_TIMEOUT, self.forwarder.complete_log()).await,
-                Ok(Ok(()))
-            );
-        let start = accounts.start_session(
-            host,
-            account.jid.as_str(),
-            account.id,
-            session.credentials_version(),
-            with_archive,
-        );
-        match within_login_timeout(start).await {
-            Ok(SessionStart::Valid(data)) => {
-                self.check_device(session, data.revocations_version).await?;
-                resync::close_predecessors(self.directory(), account);
-                session.set_start(&data, waiting_events);
-                if account
-                    .loaded()
-                    .is_some_and(|profile| profile.contacts().version() < data.roster_version)
-                {
-                    account.invalidate_profile();
-                }
-                Ok(Some(data))
-            }
-            Ok(SessionStart::WithoutDatabase { revocations_version }) => {
-                self.check_device(session, revocations_version).await?;
-                self.resync.request(Changed::Access(account.id));
-                Ok(None)
-            }
-            Ok(SessionStart::Refused) => Err(outdated_login()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
-        }
-    }
-
-    /// Refuses a session whose device was logged out after it authenticated. Usually this needs no query.
-    async fn check_device(&self, session: &Session, revocations_version: i64) -> Result<(), StanzaError> {
-        if revocations_version <= session.client.revocations_version {
-            return Ok(());
-        }
-        match self.is_device_valid(session).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
-        }
-    }
-
-    /// Whether the login that binds or resumes a session is still valid: the host is served, the account exists, is not
-    /// locked and has the same password, and the device was not logged out.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    pub async fn is_login_valid(&self, session: &Session, client: &ClientInfo) -> Result<bool, StorageError> {
-        let account = &session.account;
-        if account.is_anonymous {
-            return Ok(true);
-        }
-        let Some((host, local)) = self.hosts().id(account.jid.domain()).zip(account.jid.local()) else {
-            return Ok(false);
-        };
-
-        let accounts = self.storage().accounts();
-        let login = accounts.valid_login(host, local, account.id, client.credentials_version);
-        let Some(login) = within_login_timeout(login).await? else {
-            return Ok(false);
-        };
-        Ok(login.revocations_version <= client.revocations_version || self.is_device_valid(session).await?)
-    }
-
-    async fn is_device_valid(&self, session: &Session) -> Result<bool, StorageError> {
-        let id = session.account.id;
-        let stored = within_login_timeout(self.storage().accounts().access(&[id])).await?;
-        Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
     }
 }
 
@@ -285,7 +187,7 @@ impl<'a> Binding<'a> {
             Err(InsertError::Conflict(other)) => return Err(BindFailure::Holder(Holder::Local(other))),
         }
         // A change after this finds the session in the directory, and closes it.
-        let data = router.start_session(session).await.map_err(|refusal| {
+        let data = router.access.start_session(session).await.map_err(|refusal| {
             router.directory().remove(session);
             self.is_reserved = false;
             // The account may have been deleted. Then messages for its name must not find it in memory.
@@ -373,13 +275,6 @@ pub(crate) fn cluster_unavailable() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the cluster does not answer; try again later",
-    )
-}
-
-fn outdated_login() -> StanzaError {
-    StanzaError::with_text(
-        Condition::NotAuthorized,
-        "the account has changed since the login; log in again",
     )
 }
 

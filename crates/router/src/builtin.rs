@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use events::EventType;
 use protocol::{Condition, IqType, Kind, PresenceType, Stanza, StanzaError, ns};
+use storage::LogDirection;
 
 use crate::{Account, Flow, Router, Session, Side, Step, Verdict};
 
@@ -36,13 +38,13 @@ pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) 
 
 /// Makes a stranger whom the user writes to count as a contact.
 pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    router.note_correspondent(flow);
+    router.correspondents.note_correspondent(flow);
     Verdict::Continue
 }
 
 /// Adds a message to its sender's archive, and sends carbons to the sender's other clients.
 pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    router.keep_sent(flow).into()
+    keep_sent(router, flow).into()
 }
 
 /// Consumes the response to a request that this server has sent.
@@ -86,7 +88,7 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
         (Kind::Iq(IqType::Get), Some(to), [payload]) => {
             matches!(payload.ns(), ns::HTTP_UPLOAD | ns::EXTERNAL_SERVICES)
                 && to.local().is_none()
-                && router.host_of(to) == sender.jid.domain()
+                && router.message_events.host_of(to) == sender.jid.domain()
         }
         _ => false,
     };
@@ -111,4 +113,39 @@ fn note_recipient(flow: &Flow<'_>) {
         Kind::Presence(PresenceType::Unavailable) => sender.remove_recipient(to),
         Kind::Iq(_) | Kind::Presence(_) => {}
     }
+}
+
+/// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the
+/// own account is archived and copied when it is received.
+fn keep_sent(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
+        return Ok(());
+    };
+    let account = &sender.account;
+    if to.bare_str() == account.jid.as_str() {
+        return Ok(());
+    }
+    let is_archived = router
+        .message_log
+        .is_archived(account, &flow.stanza, LogDirection::Sent);
+    // Local accounts write the event when they take the message, and rooms have their own.
+    let needs_event = router.storage().events().are_wanted(EventType::MessageSent)
+        && !router.hosts().contains(to.domain())
+        && !router.trust_policy.is_relay(to);
+    let id = (is_archived || needs_event).then(|| router.storage().log().next_id());
+    let event = id.filter(|_| needs_event);
+    let event = event.and_then(|id| router.message_events.sent_event(&flow.stanza, id, None));
+    let row = id.filter(|_| is_archived);
+    if let Some(row) = row {
+        router
+            .message_log
+            .append_sent(router, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
+        flow.keep_commit();
+        router.tracer.trace_flow(flow, Step::ArchivedForSender);
+        router.message_log.throttle_sender(flow);
+    } else {
+        router.message_events.publish_for(flow, event)?;
+    }
+    router.carbons.copy_sent(router, sender, &flow.stanza, row);
+    Ok(())
 }

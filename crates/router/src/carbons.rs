@@ -20,7 +20,8 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    Account, Delivery, Flow, Router, Session, SessionEntry,
+    Account, Admission, ClusterState, Core, Delivery, Directory, Flow, Forwarder, Router, Session, SessionEntry,
+    SessionTable, Tracer,
     directory::Sessions,
     message_rules::should_copy,
     message_store,
@@ -126,27 +127,54 @@ pub(crate) fn for_session(session: &Session, message: Stanza) -> Stanza {
     }
 }
 
-impl Router {
+/// Sends carbons that do not share a row with their message.
+pub(crate) struct Carbons {
+    directory: Arc<Directory>,
+    cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
+    admission: Arc<Admission>,
+}
+
+impl Carbons {
+    pub(crate) fn new(core: &Core, admission: &Arc<Admission>) -> Self {
+        Self {
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+            admission: admission.clone(),
+        }
+    }
+
     /// Sends copies of a message from a client to the account's other clients. `row` is that of the account's archive.
-    pub(crate) fn copy_sent(self: &Arc<Self>, session: &Session, message: &Stanza, row: Option<LogId>) {
+    pub(crate) fn copy_sent(&self, router: &Arc<Router>, session: &Session, message: &Stanza, row: Option<LogId>) {
         if let Some(to) = &message.to
             && should_copy(message, Carbon::Sent)
-            && self.copy_to_others(session, Carbon::Sent, message, row)
+            && self.copy_to_others(router, session, Carbon::Sent, message, row)
         {
             session.copied.lock().add(to, message.id.as_deref());
         }
     }
 
     /// Sends copies of an error to the account's other clients, if they have a copy of the message that it answers.
-    pub(crate) fn copy_error(self: &Arc<Self>, session: &Session, error: &Stanza) {
+    pub(crate) fn copy_error(&self, router: &Arc<Router>, session: &Session, error: &Stanza) {
         if is_copied(error, Some(session)) {
-            self.copy_to_others(session, Carbon::Received, error, None);
+            self.copy_to_others(router, session, Carbon::Received, error, None);
         }
     }
 
     /// Sends copies of a message that no client takes, because all have a negative priority or none (§6.1). `row` is that
     /// of the message, if it waits in the log.
-    pub(crate) async fn copy_waiting(self: &Arc<Self>, flow: &mut Flow<'_>, account: &Account, row: Option<LogId>) {
+    pub(crate) async fn copy_waiting(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: &Account,
+        row: Option<LogId>,
+    ) {
         let is_copied = flow.hops == 0 && should_copy(&flow.stanza, Carbon::Received);
         if !is_copied || !self.session_table.has_sessions(&account.jid) {
             return;
@@ -154,7 +182,7 @@ impl Router {
         // A client that has become available meanwhile has got the message itself.
         let _lock = account.delivery_lock().await;
         let sender = flow.sender.map(|sender| &sender.jid);
-        let carbons = self.copy_to_devices(account, Carbon::Received, &flow.stanza, row, |jid, priority| {
+        let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
         });
         carbons.local.iter().for_each(|session| flow.note_reached(&session.jid));
@@ -163,29 +191,33 @@ impl Router {
 
     /// Sends copies to the account's other clients. Returns whether there are any.
     fn copy_to_others(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         session: &Session,
         direction: Carbon,
         message: &Stanza,
         row: Option<LogId>,
     ) -> bool {
-        let carbons = self.copy_to_devices(&session.account, direction, message, row, |jid, _| *jid == session.jid);
+        let carbons = self.copy_to_devices(router, &session.account, direction, message, row, |jid, _| {
+            *jid == session.jid
+        });
         !carbons.is_empty()
     }
 
     /// Sends copies to the account's clients for which `is_left_out` is false; each other node gets one. Returns these
     /// clients.
     fn copy_to_devices(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Account,
         direction: Carbon,
         message: &Stanza,
         row: Option<LogId>,
         is_left_out: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> CarbonRecipients {
-        let cluster_state = self.cluster_state();
+        let cluster_state = &self.cluster_state;
         let _guard = cluster_state.routing_guard(account.jid.as_str());
-        let sessions = self.directory().sessions(account.jid.as_str());
+        let sessions = self.directory.sessions(account.jid.as_str());
         let entries = cluster_state.remote_sessions.of(account.jid.as_str());
         let recipients = CarbonRecipients::among(&sessions, &entries, is_left_out);
         if recipients.is_empty() {
@@ -194,7 +226,7 @@ impl Router {
         let copy = copy_with_id(account, direction, message, row);
         let trace = Some(self.tracer.trace_for(account, message));
         for session in &recipients.local {
-            if !self.admit(session, &copy).is_continue() {
+            if !self.admission.admit(session, &copy).is_continue() {
                 continue;
             }
             if direction == Carbon::Received {
@@ -203,7 +235,7 @@ impl Router {
             let delivery = self
                 .tracer
                 .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
-            if let Err(refused) = self.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
+            if let Err(refused) = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
                 // The session may just have moved to another node.
                 self.forwarder.send_to_session(session, *refused.into_delivery().stanza);
             }

@@ -128,9 +128,9 @@ impl Router {
             stranger: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, message_store::stored_bytes(message))
         };
-        message_store::queue(self, row, Vec::new(), flow.ack_guard())?;
+        self.message_log.queue(row, Vec::new(), flow.ack_guard())?;
         flow.keep_commit();
-        message_store::throttle_sender(self, flow);
+        self.message_log.throttle_sender(flow);
         if let Some(archive) = self
             .features()
             .ports()

@@ -13,7 +13,7 @@ use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 use crate::{
     Account, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError,
     Router, Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
-    directory::Sessions, message_store, unavailable,
+    directory::Sessions, unavailable,
 };
 
 /// Handle for features and services: storage, sessions, and sending stanzas. Clones are cheap.
@@ -180,13 +180,18 @@ impl Context {
     pub fn append(&self, account: &Account, message: UndeliveredMessage) -> Result<LogId, StanzaError> {
         let (router, stanza) = (&self.router, &message.stanza);
         let id = router.storage().log().next_id();
-        let is_archived = router.is_archived(account, stanza, LogDirection::Received);
+        let is_archived = router.message_log.is_archived(account, stanza, LogDirection::Received);
         let sent = message
             .is_new
-            .then(|| router.sent_event(stanza, id, Some(id)))
+            .then(|| router.message_events.sent_event(stanza, id, Some(id)))
             .flatten();
-        let events = sent.into_iter().chain(router.offline_event(stanza, id)).collect();
-        message_store::append(router, account, id, stanza, is_archived, (events, message.ack_guard))?;
+        let events = sent
+            .into_iter()
+            .chain(router.message_events.offline_event(stanza, id))
+            .collect();
+        router
+            .message_log
+            .append(router, account, id, stanza, is_archived, (events, message.ack_guard))?;
         if is_archived {
             self.tracer().trace(stanza, crate::Step::Archived);
         }
@@ -206,7 +211,7 @@ impl Context {
         session: &Session,
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
-        self.router.lock_messages(session, cursor).await
+        self.router.replayer.lock_messages(&self.router, session, cursor).await
     }
 
     /// Waits until all messages that anybody has received or sent so far are in the log:
@@ -225,7 +230,7 @@ impl Context {
 
     /// Sends the stored messages to the account's sessions on all nodes, because there are new ones that no session has.
     pub async fn replay_again(&self, account: &Account) {
-        self.router.replay_again(account).await;
+        self.router.replayer.replay_again(&self.router, account).await;
     }
 }
 
@@ -268,9 +273,13 @@ impl Context {
         self.router.make_available(session, presence, priority).await;
     }
 
-    /// Makes a committed revocation take effect at once: [`Router::access_changed`].
+    /// Makes a committed revocation take effect at once:
+    /// [`AccessControl::access_changed`](crate::AccessControl::access_changed).
     pub async fn access_changed(&self, account: &Account, spared: Option<u64>) {
-        self.router.access_changed(&account.jid, account.id, spared).await;
+        self.router
+            .access
+            .access_changed(&account.jid, account.id, spared)
+            .await;
     }
 
     /// Prepares the deletion of an account: features clean up, and its sessions are closed.
@@ -459,8 +468,9 @@ impl Context {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
     }
 
-    /// Deletes a message that a session has locked: [`Router::discard_message`].
+    /// Deletes a message that a session has locked:
+    /// [`MessageLog::discard_message`](crate::MessageLog::discard_message).
     pub fn discard_message(&self, session: &Session, row: LogId) {
-        self.router.discard_message(session, row);
+        self.router.message_log.discard_message(session, row);
     }
 }

@@ -12,13 +12,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use limits::{Batches, Bound, Limit, Unit};
+use limits::{Batcher, Batches, Bound, Limit, Unit};
 use protocol::{IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns};
 use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;
 
 use crate::{
-    Account, Flow, Router, Session, Trust,
+    Account, Accounts, ClusterState, Core, Flow, Hosts, Services, Session, SessionTable, Trust, TrustPolicy,
     message_rules::has_readable_content,
     peers::frame::{self, Frame},
     solicited,
@@ -29,7 +29,7 @@ pub(crate) const NAME: &str = "correspondents";
 
 const PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
 /// Maximum number of new correspondents that wait for the database.
-pub(crate) const UNWRITTEN_MAX: usize = 20_000;
+const UNWRITTEN_MAX: usize = 20_000;
 /// New correspondents in one commit.
 const COMMIT_ROWS: usize = 100;
 /// Pause after each batch, so that the next one is larger.
@@ -106,7 +106,32 @@ fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
     all
 }
 
-impl Router {
+/// Records new correspondents in memory, on other nodes and in the database.
+pub(crate) struct CorrespondentLog {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    trust_policy: Arc<TrustPolicy>,
+    unwritten: Batcher<Correspondent>,
+}
+
+impl CorrespondentLog {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            services: core.services.clone(),
+            accounts: core.accounts.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            trust_policy: core.trust_policy.clone(),
+            unwritten: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
+        }
+    }
+
     /// Makes the recipient of a client's stanza a correspondent, if it is a stranger and the user has chosen it.
     pub(crate) fn note_correspondent(&self, flow: &Flow<'_>) {
         let (Some(session), Some(to)) = (flow.sender, &flow.stanza.to) else {
@@ -114,7 +139,7 @@ impl Router {
         };
         let account = &session.account;
         if matches!(flow.stanza.kind, Kind::Iq(_))
-            && !self.services().is_local(to.domain())
+            && !self.services.is_local(to.domain())
             && !account.knows(to.bare_str())
             && !self.is_chosen(&flow.stanza, to)
             && let Some(request) = solicited::requested_by(&flow.stanza)
@@ -139,7 +164,7 @@ impl Router {
     /// The session knows only to whom it has sent presence. An occupant's JID is a full one, and is not at a host.
     pub(crate) fn note_rooms(&self, session: &Session) {
         for to in session.directed() {
-            let is_occupant = to.local().is_some() && !to.is_bare() && !self.hosts().contains(to.domain());
+            let is_occupant = to.local().is_some() && !to.is_bare() && !self.hosts.contains(to.domain());
             if is_occupant && self.trust_policy.trust(&session.account, &to).is_stranger() {
                 self.add_correspondent(&session.account, to.to_bare());
             }
@@ -154,12 +179,12 @@ impl Router {
         let correspondent = Correspondent {
             account: account.id,
             jid: address.to_string(),
-            id: self.storage().log().next_id(),
+            id: self.storage.log().next_id(),
         };
-        if let Some(batches) = self.new_correspondents.add(correspondent, 1) {
-            tokio::spawn(write(self.storage().clone(), batches));
+        if let Some(batches) = self.unwritten.add(correspondent, 1) {
+            tokio::spawn(write(self.storage.clone(), batches));
         }
-        self.cluster_state().send_all(&Frame::FeatureMessage {
+        self.cluster_state.send_all(&Frame::FeatureMessage {
             feature: NAME,
             accounts: vec![account.jid.as_str()],
             stanza: &frame::bytes(&Stanza::message(MessageType::Normal).to(address)),
@@ -183,12 +208,12 @@ impl Router {
     }
 
     /// Adds a correspondent that another node has noted: the recipient of `notice`.
-    pub(crate) async fn on_correspondent(self: &Arc<Self>, accounts: &[&str], notice: &Stanza) {
+    pub(crate) async fn on_correspondent(&self, accounts: &[&str], notice: &Stanza) {
         for jid in accounts.iter().filter_map(|account| account.parse::<Jid>().ok()) {
             // An account with a session is found without the database.
             let account = match self.session_table.has_sessions(&jid) {
-                true => self.accounts().find(&jid).await.ok().flatten(),
-                false => self.accounts().cached(jid.as_str()),
+                true => self.accounts.find(&jid).await.ok().flatten(),
+                false => self.accounts.cached(jid.as_str()),
             };
             if let (Some(account), Some(address)) = (account, &notice.to) {
                 account.correspondents.add(address);

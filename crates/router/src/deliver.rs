@@ -13,177 +13,230 @@ mod repeats;
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, StanzaError};
+use storage::Storage;
 
 use crate::{
-    Account, FilterResult, Flow, Point, Router, Step, UndeliveredMessage, expects_answer, message_rules::should_store,
-    message_store,
+    Account, Accounts, Admission, ClusterState, Core, Directory, Features, FilterResult, Flow, Forwarder,
+    MessageEvents, MessageLog, Point, Replayer, Router, SessionTable, Step, Tracer, UndeliveredMessage,
+    carbons::Carbons, expects_answer, message_rules::should_store,
 };
-use live::{DeliveryOutcome, deliver_live};
-pub(crate) use recipients::remote_sessions;
-use recipients::{Route, find_route};
-pub(crate) use repeats::Repeats;
+use live::DeliveryOutcome;
+use recipients::Route;
+use repeats::Repeats;
 
-/// Delivers a message. Without a recipient it is for the sender's own account (RFC 6120 §10.3.1).
-pub(crate) async fn message(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-    let to = match (&flow.stanza.to, flow.sender) {
-        (Some(to), _) => to.clone(),
-        (None, Some(sender)) => sender.account.jid.clone(),
-        (None, None) => return Ok(()),
-    };
-    match to.local() {
-        Some(_) => deliver_to_account(router, flow, &to).await,
-        None if deliver_to_host(router, flow).await || !expects_answer(&flow.stanza) => Ok(()),
-        None => Err(StanzaError::with_text(
-            Condition::ServiceUnavailable,
-            "the server takes no messages",
-        )),
-    }
+/// Delivers messages to local accounts: to their sessions on any node, or to offline storage.
+pub(crate) struct MessageDelivery {
+    storage: Storage,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    forwarder: Arc<Forwarder>,
+    tracer: Arc<Tracer>,
+    features: Arc<Features>,
+    message_events: Arc<MessageEvents>,
+    admission: Arc<Admission>,
+    message_log: Arc<MessageLog>,
+    carbons: Arc<Carbons>,
+    replayer: Arc<Replayer>,
+    repeats: Repeats,
 }
 
-/// Offers a message for a host itself to the features. Returns whether one has taken it.
-async fn deliver_to_host(router: &Arc<Router>, flow: &Flow<'_>) -> bool {
-    let cx = router.context();
-    for feature in router.features().iter() {
-        if feature.host_message(&cx, &flow.stanza).await {
-            return true;
+impl MessageDelivery {
+    pub(crate) fn new(
+        core: &Core,
+        features: &Arc<Features>,
+        message_events: &Arc<MessageEvents>,
+        admission: &Arc<Admission>,
+        message_log: &Arc<MessageLog>,
+        carbons: &Arc<Carbons>,
+        replayer: &Arc<Replayer>,
+    ) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+            features: features.clone(),
+            message_events: message_events.clone(),
+            admission: admission.clone(),
+            message_log: message_log.clone(),
+            carbons: carbons.clone(),
+            replayer: replayer.clone(),
+            repeats: Repeats::default(),
         }
     }
-    false
-}
 
-async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
-    let account = match router.directory().sessions(to.bare_str()).first() {
-        Some(session) => Some(session.account.clone()),
-        None => router.accounts.find_recipient(flow, to).await?,
-    };
-    let is_admitted = match &account {
-        Some(account) => router.filter_received(flow, account).await?,
-        None => {
-            router.tracer.trace_flow(flow, Step::UnknownAccount);
-            router.run_stages(Point::ToAccount, flow).await?
-        }
-    };
-    if !is_admitted || !router.run_stages(Point::Message, flow).await? {
-        return Ok(());
-    }
-    flow.fingerprint = router.repeats.fingerprint(flow, to);
-    if let Some(account) = &account
-        && live::deliver_repeat(router, flow, account, to)
-    {
-        return Ok(());
-    }
-    if let Some(account) = &account
-        && !(flow.is_counted || is_within_quota(router, flow, account).await?)
-    {
-        return Ok(());
-    }
-    if !router.run_stages(Point::Deliver, flow).await? {
-        return Ok(());
-    }
-    flow.is_new = router.is_new_message(flow);
-    let outcome = deliver_to_sessions(router, flow, account.as_ref(), to)?;
-    match (outcome, account) {
-        (DeliveryOutcome::Done, None) => Ok(()),
-        (DeliveryOutcome::Done, Some(account)) => {
-            flow.finish_delivery(router, &account);
-            Ok(())
-        }
-        // The row makes it an offline message already.
-        (DeliveryOutcome::StoredOnly(row), Some(account)) => {
-            router.tracer.trace_flow(flow, Step::StoredOffline);
-            router.storage().log().publish(router.offline_event(&flow.stanza, row));
-            account.in_flight().abandon(row);
-            account.mark_waiting(row);
-            flow.finish_delivery(router, &account);
-            router.replay_again(&account).await;
-            Ok(())
-        }
-        (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
-            store_undelivered(router, flow, account).await
+    /// Delivers a message. Without a recipient it is for the sender's own account (RFC 6120 §10.3.1).
+    pub(crate) async fn deliver_message(&self, router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let to = match (&flow.stanza.to, flow.sender) {
+            (Some(to), _) => to.clone(),
+            (None, Some(sender)) => sender.account.jid.clone(),
+            (None, None) => return Ok(()),
+        };
+        match to.local() {
+            Some(_) => self.deliver_to_account(router, flow, &to).await,
+            None if self.deliver_to_host(router, flow).await || !expects_answer(&flow.stanza) => Ok(()),
+            None => Err(StanzaError::with_text(
+                Condition::ServiceUnavailable,
+                "the server takes no messages",
+            )),
         }
     }
-}
 
-/// Asks the feature that stores messages whether a message for sessions may be stored as well. Returns false if the
-/// message must be dropped. For an account without sessions, the feature decides when it gets the message.
-async fn is_within_quota(
-    router: &Arc<Router>,
-    flow: &mut Flow<'_>,
-    account: &Arc<Account>,
-) -> Result<bool, StanzaError> {
-    let is_stored = !account.is_anonymous && should_store(&flow.stanza);
-    let Some(feature) = router.features().ports().message_store.as_deref().filter(|_| is_stored) else {
-        return Ok(true);
-    };
-    if !router.session_table.has_sessions(&account.jid) {
-        return Ok(true);
-    }
-    match feature
-        .check_quota(&router.context(), account, &flow.stanza, flow.sender)
-        .await
-    {
-        FilterResult::Continue => {
-            flow.is_counted = true;
-            Ok(true)
+    /// Offers a message for a host itself to the features. Returns whether one has taken it.
+    async fn deliver_to_host(&self, router: &Arc<Router>, flow: &Flow<'_>) -> bool {
+        let cx = router.context();
+        for feature in self.features.iter() {
+            if feature.host_message(&cx, &flow.stanza).await {
+                return true;
+            }
         }
-        FilterResult::Drop => Ok(false),
-        FilterResult::Refuse(error) => Err(error),
+        false
     }
-}
 
-/// Delivers a message to the sessions that RFC 6121 names, if there are any.
-fn deliver_to_sessions(
-    router: &Arc<Router>,
-    flow: &mut Flow<'_>,
-    account: Option<&Arc<Account>>,
-    to: &Jid,
-) -> Result<DeliveryOutcome, StanzaError> {
-    let _guard = router.cluster_state().routing_guard(to.bare_str());
-    match (find_route(router, flow, to), account) {
-        (Route::Sessions(recipients), Some(account)) => deliver_live(router, flow, account, to, recipients),
-        // An account that does not exist is treated like one that is offline (RFC 6121 §8.5.1).
-        (Route::Offline | Route::Sessions(_), _) => Ok(DeliveryOutcome::Undelivered),
-        (Route::Bounce, _) => {
-            router.tracer.trace_flow(flow, Step::NotStored);
-            Err(Condition::ServiceUnavailable.into())
+    async fn deliver_to_account(&self, router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
+        let account = match self.directory.sessions(to.bare_str()).first() {
+            Some(session) => Some(session.account.clone()),
+            None => self.accounts.find_recipient(flow, to).await?,
+        };
+        let is_admitted = match &account {
+            Some(account) => router.filter_received(flow, account).await?,
+            None => {
+                self.tracer.trace_flow(flow, Step::UnknownAccount);
+                router.run_stages(Point::ToAccount, flow).await?
+            }
+        };
+        if !is_admitted || !router.run_stages(Point::Message, flow).await? {
+            return Ok(());
         }
-        (Route::Drop, _) => {
-            router.tracer.trace_flow(flow, Step::NotStored);
-            Ok(DeliveryOutcome::Done)
+        flow.fingerprint = self.repeats.fingerprint(flow, to);
+        if let Some(account) = &account
+            && self.deliver_repeat(router, flow, account, to)
+        {
+            return Ok(());
+        }
+        if let Some(account) = &account
+            && !(flow.is_counted || self.is_within_quota(router, flow, account).await?)
+        {
+            return Ok(());
+        }
+        if !router.run_stages(Point::Deliver, flow).await? {
+            return Ok(());
+        }
+        flow.is_new = self.message_events.is_new_message(flow);
+        let outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
+        match (outcome, account) {
+            (DeliveryOutcome::Done, None) => Ok(()),
+            (DeliveryOutcome::Done, Some(account)) => {
+                flow.finish_delivery(router, &account);
+                Ok(())
+            }
+            // The row makes it an offline message already.
+            (DeliveryOutcome::StoredOnly(row), Some(account)) => {
+                self.tracer.trace_flow(flow, Step::StoredOffline);
+                self.storage
+                    .log()
+                    .publish(self.message_events.offline_event(&flow.stanza, row));
+                account.in_flight().abandon(row);
+                account.mark_waiting(row);
+                flow.finish_delivery(router, &account);
+                self.replayer.replay_again(router, &account).await;
+                Ok(())
+            }
+            (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
+                self.store_undelivered(router, flow, account).await
+            }
         }
     }
-}
 
-/// Passes a message to the feature that stores messages. Without such a feature it is bounced. Clients that take no
-/// messages for the whole account may still get copies.
-async fn store_undelivered(
-    router: &Arc<Router>,
-    flow: &mut Flow<'_>,
-    account: Option<Arc<Account>>,
-) -> Result<(), StanzaError> {
-    let Some(feature) = router.features().ports().message_store.as_deref() else {
-        return Err(Condition::ServiceUnavailable.into());
-    };
-    let message = UndeliveredMessage {
-        stanza: flow.stanza.clone(),
-        ack_guard: flow.ack_guard(),
-        is_counted: flow.is_counted,
-        is_new: flow.is_new,
-    };
-    let stored = feature
-        .store_message(&router.context(), account.as_ref(), message)
-        .await;
-    message_store::throttle_sender(router, flow);
-    let row = stored?;
-    if let Some(row) = row {
-        router.repeats.add_first(flow, row, std::iter::empty());
-    }
-    if let Some(account) = account {
-        router.copy_waiting(flow, &account, row).await;
-        if row.is_some() {
-            router.device_hooks.stored_offline(flow, &account);
-            flow.finish_delivery(router, &account);
+    /// Asks the feature that stores messages whether a message for sessions may be stored as well. Returns false if the
+    /// message must be dropped. For an account without sessions, the feature decides when it gets the message.
+    async fn is_within_quota(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: &Arc<Account>,
+    ) -> Result<bool, StanzaError> {
+        let is_stored = !account.is_anonymous && should_store(&flow.stanza);
+        let Some(feature) = self.features.ports().message_store.as_deref().filter(|_| is_stored) else {
+            return Ok(true);
+        };
+        if !self.session_table.has_sessions(&account.jid) {
+            return Ok(true);
+        }
+        match feature
+            .check_quota(&router.context(), account, &flow.stanza, flow.sender)
+            .await
+        {
+            FilterResult::Continue => {
+                flow.is_counted = true;
+                Ok(true)
+            }
+            FilterResult::Drop => Ok(false),
+            FilterResult::Refuse(error) => Err(error),
         }
     }
-    Ok(())
+
+    /// Delivers a message to the sessions that RFC 6121 names, if there are any.
+    fn deliver_to_sessions(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: Option<&Arc<Account>>,
+        to: &Jid,
+    ) -> Result<DeliveryOutcome, StanzaError> {
+        let _guard = self.cluster_state.routing_guard(to.bare_str());
+        match (self.find_route(flow, to), account) {
+            (Route::Sessions(recipients), Some(account)) => self.deliver_live(router, flow, account, to, recipients),
+            // An account that does not exist is treated like one that is offline (RFC 6121 §8.5.1).
+            (Route::Offline | Route::Sessions(_), _) => Ok(DeliveryOutcome::Undelivered),
+            (Route::Bounce, _) => {
+                self.tracer.trace_flow(flow, Step::NotStored);
+                Err(Condition::ServiceUnavailable.into())
+            }
+            (Route::Drop, _) => {
+                self.tracer.trace_flow(flow, Step::NotStored);
+                Ok(DeliveryOutcome::Done)
+            }
+        }
+    }
+
+    /// Passes a message to the feature that stores messages. Without such a feature it is bounced. Clients that take no
+    /// messages for the whole account may still get copies.
+    async fn store_undelivered(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: Option<Arc<Account>>,
+    ) -> Result<(), StanzaError> {
+        let Some(feature) = self.features.ports().message_store.as_deref() else {
+            return Err(Condition::ServiceUnavailable.into());
+        };
+        let message = UndeliveredMessage {
+            stanza: flow.stanza.clone(),
+            ack_guard: flow.ack_guard(),
+            is_counted: flow.is_counted,
+            is_new: flow.is_new,
+        };
+        let stored = feature
+            .store_message(&router.context(), account.as_ref(), message)
+            .await;
+        self.message_log.throttle_sender(flow);
+        let row = stored?;
+        if let Some(row) = row {
+            self.repeats.add_first(flow, row, std::iter::empty());
+        }
+        if let Some(account) = account {
+            self.carbons.copy_waiting(router, flow, &account, row).await;
+            if row.is_some() {
+                router.device_hooks.stored_offline(flow, &account);
+                flow.finish_delivery(router, &account);
+            }
+        }
+        Ok(())
+    }
 }

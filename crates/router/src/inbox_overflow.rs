@@ -10,7 +10,7 @@ use std::{
 
 use storage::{LogId, StorageError, StoredMessage};
 
-use crate::{Account, Router, Session, carbons, message_store, peers::FlushStatus};
+use crate::{Account, Replayer, Router, Session, carbons, message_store, peers::FlushStatus};
 
 /// Overflowed stanzas whose rows are read together. Fewer are read if they are large.
 const OVERFLOW_BATCH: usize = 100;
@@ -24,11 +24,11 @@ impl Router {
         let (router, session) = (self.clone(), session.clone());
         self.cluster_state().spawn(async move {
             if session.inbox.needs_next_page() {
-                return router.replay_next(&session).await;
+                return router.replayer.replay_next(&router, &session).await;
             }
             let (mut wanted, mut seen) = (session.inbox.next_rows(OVERFLOW_BATCH), HashSet::new());
             wanted.retain(|row| seen.insert(*row));
-            let rows = router.read_rows(&session.account, &wanted).await;
+            let rows = router.replayer.read_rows(&session.account, &wanted).await;
             let Some((rows, missing)) = rows.unwrap_or_else(|error| {
                 tracing::warn!(target: "router", %error, "could not read messages for a slow client; retrying in 1 s");
                 None
@@ -52,7 +52,9 @@ impl Router {
             }
         });
     }
+}
 
+impl Replayer {
     /// Reads these rows of the account's log in order, until a page is full. Another client may have acknowledged some;
     /// these are still in the archive. Also returns the rows that are deleted. Returns
     /// `None` if rows are missing and another node may still write them.
@@ -62,7 +64,7 @@ impl Router {
         wanted: &[LogId],
     ) -> Result<Option<(Vec<StoredMessage>, Vec<LogId>)>, StorageError> {
         let read = async || {
-            let (rows, rest) = self.storage().log().get_page(account.id.into(), wanted).await?;
+            let (rows, rest) = self.storage.log().get_page(account.id.into(), wanted).await?;
             let mut missing = wanted[..wanted.len() - rest.len()].to_vec();
             missing.retain(|id| rows.iter().all(|row| row.id != *id));
             Ok::<_, StorageError>((rows, missing))
@@ -72,7 +74,7 @@ impl Router {
             return Ok(Some((rows, missing)));
         }
         // All nodes are asked: the one that appended the row may have another ID by now.
-        let flush_status = self.forwarder.flush_status(self.cluster_state().peers().nodes()).await;
+        let flush_status = self.forwarder.flush_status(self.cluster_state.peers().nodes()).await;
         let (rows, missing) = read().await?;
         Ok((missing.is_empty() || flush_status == FlushStatus::All).then_some((rows, missing)))
     }

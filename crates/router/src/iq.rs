@@ -7,7 +7,6 @@ use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
 
 use crate::{
     Account, Answer, Delivery, FilterResult, Flow, IqSenders, Point, Request, Router, Session, SessionEntry, To, Trust,
-    deliver,
     peers::frame::{self, Frame, Target},
     unavailable,
 };
@@ -131,7 +130,7 @@ impl Session {
 
 /// Whether the client is on another node.
 fn is_on_other_node(router: &Router, flow: &Flow<'_>, to: &Jid) -> bool {
-    let entries = deliver::remote_sessions(router, flow, to.bare_str());
+    let entries = router.session_table.reachable_sessions(flow, to.bare_str());
     entries.iter().any(|entry| entry.jid == *to)
 }
 
@@ -143,7 +142,7 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
         if is_stranger && !session.is_known_to_sender(&flow.stanza) {
             return Ok(false);
         }
-        match router.admit(&session, &flow.stanza) {
+        match router.admission.admit(&session, &flow.stanza) {
             FilterResult::Continue => {}
             FilterResult::Drop => return Ok(true),
             FilterResult::Refuse(error) => return Err(error),
@@ -155,7 +154,7 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
             Err(refused) => flow.stanza = *refused.into_delivery().stanza,
         }
     }
-    let entries = deliver::remote_sessions(router, flow, to.bare_str());
+    let entries = router.session_table.reachable_sessions(flow, to.bare_str());
     let entry = entries.into_iter().find(|entry| entry.jid == *to);
     Ok(entry.is_some_and(|entry| match is_stranger {
         true => send_stranger_request(router, flow, &entry),

@@ -44,6 +44,7 @@
 //! through their [`Context`].
 
 mod abuse;
+mod access;
 mod account;
 mod accounts;
 mod admission;
@@ -112,20 +113,24 @@ mod trust;
 mod undeliverable;
 mod view;
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
 
+use carbons::Carbons;
+use correspondents::CorrespondentLog;
+use deliver::MessageDelivery;
 use pending_requests::PendingRequests;
 use protocol::Jid;
 use stage::Pipeline;
 use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
+pub use access::AccessControl;
 pub use account::{Account, Blocked, Contacts, Profile, PushLock, RegisteredRooms, YoungLimits};
 pub use accounts::Accounts;
-pub use admission::removed_from_room;
+pub use admission::{Admission, removed_from_room};
 pub use async_trait::async_trait;
 pub use attention::{is_history, must_see};
-pub use available::ReplayEnd;
+pub use available::{ReplayEnd, Replayer};
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use core_components::Core;
@@ -145,9 +150,9 @@ pub use inbox::{
     slow_reader,
 };
 pub use iq::{UNGUESSABLE_RESOURCE, is_unusual_sender};
-pub use message_events::{content_of, is_news};
+pub use message_events::{MessageEvents, content_of, is_news};
 pub use message_rules::{has_readable_content, is_transient, should_archive, should_copy, should_store};
-pub use message_store::read_stored;
+pub use message_store::{MessageLog, read_stored};
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
@@ -222,20 +227,24 @@ pub struct Router {
     trust_policy: Arc<TrustPolicy>,
     forwarder: Arc<Forwarder>,
     tracer: Arc<Tracer>,
+    message_events: Arc<MessageEvents>,
+    access: Arc<AccessControl>,
+    admission: Arc<Admission>,
+    message_log: Arc<MessageLog>,
+    carbons: Arc<Carbons>,
+    correspondents: Arc<CorrespondentLog>,
+    replayer: Arc<Replayer>,
+    delivery: Arc<MessageDelivery>,
     trace_search: Arc<TraceSearch>,
-    features: Features,
+    features: Arc<Features>,
     pipeline: Pipeline,
     pending_requests: PendingRequests,
-    repeats: deliver::Repeats,
     recently_recorded: compliance::Recent,
     recorded_replays: compliance::Replays,
     hook_queues: published::HookQueues,
     device_hooks: Arc<dyn DeviceHooks>,
     hibernation: Arc<dyn Hibernation>,
-    new_correspondents: limits::Batcher<storage::Correspondent>,
     settings: Settings,
-    /// Whether the message log could be read at the last attempt.
-    is_log_readable: AtomicBool,
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
     resync: Arc<Resync>,
@@ -247,7 +256,28 @@ impl Router {
     /// Creates a router from its core components and the extensions that were built on them.
     #[must_use]
     pub fn new(core: Core, extensions: Extensions) -> Arc<Self> {
+        let features = Arc::new(Features::new(extensions.features));
         let trace_search = Arc::new(TraceSearch::new(&core));
+        let message_events = Arc::new(MessageEvents::new(&core));
+        let access = Arc::new(AccessControl::new(&core));
+        let admission = Arc::new(Admission::new(
+            &core,
+            &extensions.device_hooks,
+            &extensions.abuse_control,
+        ));
+        let message_log = Arc::new(MessageLog::new(&core, &features));
+        let carbons = Arc::new(Carbons::new(&core, &admission));
+        let correspondents = Arc::new(CorrespondentLog::new(&core));
+        let replayer = Arc::new(Replayer::new(&core, &features));
+        let delivery = Arc::new(MessageDelivery::new(
+            &core,
+            &features,
+            &message_events,
+            &admission,
+            &message_log,
+            &carbons,
+            &replayer,
+        ));
 
         core.services.connect(Arc::new(trace::NodeRequests));
         Arc::new(Self {
@@ -264,20 +294,25 @@ impl Router {
             tracer: core.tracer,
             sharing: core.sharing,
             settings: core.settings,
+            message_events,
+            access,
+            admission,
+            message_log,
+            carbons,
+            correspondents,
+            replayer,
+            delivery,
             trace_search,
             blocklist: extensions.blocklist,
             abuse_control: extensions.abuse_control,
-            features: Features::new(extensions.features),
+            features,
             pipeline: Pipeline::new(extensions.stages),
             pending_requests: PendingRequests::default(),
-            repeats: deliver::Repeats::default(),
             recently_recorded: compliance::Recent::default(),
             recorded_replays: compliance::Replays::default(),
             hook_queues: published::HookQueues::default(),
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,
-            new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
-            is_log_readable: AtomicBool::new(true),
         })
     }
 
@@ -351,6 +386,36 @@ impl Router {
     #[must_use]
     pub fn trust_policy(&self) -> &TrustPolicy {
         &self.trust_policy
+    }
+
+    /// Ensures that every session is backed by a valid login.
+    #[must_use]
+    pub fn access(&self) -> &AccessControl {
+        &self.access
+    }
+
+    /// Divides each session's inbox between classes of senders.
+    #[must_use]
+    pub fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    /// Creates the events about messages that webhooks and feeds deliver.
+    #[must_use]
+    pub fn message_events(&self) -> &MessageEvents {
+        &self.message_events
+    }
+
+    /// Writes messages to the log, which holds both offline messages and archives.
+    #[must_use]
+    pub fn message_log(&self) -> &MessageLog {
+        &self.message_log
+    }
+
+    /// Replays stored messages to sessions, ahead of newer ones.
+    #[must_use]
+    pub fn replayer(&self) -> &Replayer {
+        &self.replayer
     }
 
     /// The handle that features and services get.

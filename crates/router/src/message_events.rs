@@ -1,11 +1,13 @@
 //! Events about messages, for other programs. An event is written in the commit of the message's row, if it has one.
 
+use std::sync::Arc;
+
 use events::{Content, EventData, EventType, MessageData};
 use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::retraction::is_retraction};
-use storage::{LogId, NewEvent};
+use storage::{LogId, NewEvent, Storage};
 
 use crate::{
-    Context, Flow, Router, Session, Waiting,
+    Context, Core, Flow, Hosts, Services, Session, SessionTable, Waiting,
     message_rules::{is_invitation, is_readable},
     message_store,
 };
@@ -45,20 +47,37 @@ pub fn content_of(message: &Stanza) -> Content {
     }
 }
 
-impl Router {
+/// Creates the events about messages that webhooks and feeds deliver.
+pub struct MessageEvents {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    services: Arc<Services>,
+    session_table: Arc<SessionTable>,
+}
+
+impl MessageEvents {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            services: core.services.clone(),
+            session_table: core.session_table.clone(),
+        }
+    }
+
     /// The host that an address belongs to: its own, or the one above its local service. Empty if there is none.
     #[must_use]
     pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
         match address.domain() {
-            domain if self.hosts().contains(domain) => domain,
-            domain if self.services().is_local(domain) => self.hosts().above(domain).unwrap_or_default(),
+            domain if self.hosts.contains(domain) => domain,
+            domain if self.services.is_local(domain) => self.hosts.above(domain).unwrap_or_default(),
             _ => "",
         }
     }
 
     /// Whether a message for a local account needs the event `message.sent`. Those of rooms have their own.
     pub(crate) fn is_new_message(&self, flow: &Flow<'_>) -> bool {
-        self.storage().events().are_wanted(EventType::MessageSent)
+        self.storage.events().are_wanted(EventType::MessageSent)
             && flow.sender.is_none_or(|sender| !sender.account.is_self_test)
             && !flow.is_rerouted
             && flow.hops == 0
@@ -68,14 +87,14 @@ impl Router {
 
     /// The event `message.sent`. `id` is that of the message; `stanza_id` is its row at a local recipient.
     pub(crate) fn sent_event(&self, message: &Stanza, id: LogId, stanza_id: Option<LogId>) -> Option<NewEvent> {
-        let is_wanted = self.storage().events().are_wanted(EventType::MessageSent);
+        let is_wanted = self.storage.events().are_wanted(EventType::MessageSent);
         is_wanted.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
     }
 
     /// The event `message.offline`, for the message of a row.
     pub(crate) fn offline_event(&self, message: &Stanza, row: LogId) -> Option<NewEvent> {
-        let is_wanted = self.storage().events().are_wanted(EventType::MessageOffline);
-        let id = is_wanted.then(|| self.storage().log().next_id())?;
+        let is_wanted = self.storage.events().are_wanted(EventType::MessageOffline);
+        let id = is_wanted.then(|| self.storage.log().next_id())?;
         self.message_event(EventData::MessageOffline, message, id, Some(row))
     }
 
@@ -96,7 +115,7 @@ impl Router {
             stanza_id: stanza_id.map(|id| id.to_string()),
         });
         let hosts = [from, to.unwrap_or(from)].map(|address| self.host_of(address));
-        let events = self.storage().events();
+        let events = self.storage.events();
         events.create_for_message(id, hosts, &data, || Some(content_of(message)))
     }
 
@@ -107,18 +126,10 @@ impl Router {
     pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
         let then = message_store::settling(flow.ack_guard());
-        let queued = self.storage().log().publish_then(event, then);
+        let queued = self.storage.log().publish_then(event, then);
         queued.map_err(|error| message_store::not_queued(&error))?;
         flow.keep_commit();
         Ok(())
-    }
-}
-
-impl Context {
-    /// The host that an address belongs to: [`Router::host_of`].
-    #[must_use]
-    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
-        self.router.host_of(address)
     }
 
     /// Writes `message.offline` for the new messages that the last session of an account leaves behind.
@@ -127,11 +138,19 @@ impl Context {
             if let Waiting::Whole(delivery) = waiting
                 && let Some(row) = delivery.log_id
                 && !delivery.stanza.has("delay", ns::DELAY)
-                && self.router.session_table.is_only_session(session)
+                && self.session_table.is_only_session(session)
             {
-                let event = self.router.offline_event(&delivery.stanza, row);
-                self.storage().log().publish(event);
+                let event = self.offline_event(&delivery.stanza, row);
+                self.storage.log().publish(event);
             }
         }
+    }
+}
+
+impl Context {
+    /// The host that an address belongs to: [`MessageEvents::host_of`].
+    #[must_use]
+    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
+        self.router.message_events.host_of(address)
     }
 }

@@ -11,15 +11,12 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Condition, ErrorType, Jid, Kind, Stanza, StanzaError};
+use protocol::{Condition, ErrorType, Kind, Stanza, StanzaError};
 use tokio::time::timeout;
 
 use crate::{
-    Account, ClientInfo, InboxEvent, Router, Session,
-    database_timeout::within_timeout,
-    in_doubt,
+    Account, ClientInfo, InboxEvent, Router, Session, in_doubt,
     pending_requests::{PendingRequest, message_key, new_id},
-    unavailable,
 };
 
 /// The [mechanism](ClientInfo::mechanism) of such a session.
@@ -34,23 +31,6 @@ pub struct Sent {
 }
 
 impl Router {
-    /// The account that a program wants to act for.
-    ///
-    /// # Errors
-    /// `item-not-found` if there is no such account, `forbidden` if it is locked.
-    pub async fn account_to_act_for(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
-        let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("there is no account {jid}"));
-        let (local, host) = jid.local().zip(self.hosts().id(jid.domain())).ok_or_else(missing)?;
-        let found = within_timeout(self.storage().accounts().find(host, local)).await;
-        let found = found.map_err(|error| unavailable("looking up an account", &error))?;
-        let found = found.ok_or_else(missing)?;
-        if found.is_locked(self.storage().now()) || found.link.left_at.is_some() {
-            let text = format!("the account {jid} is locked");
-            return Err(StanzaError::with_text(Condition::Forbidden, text));
-        }
-        Ok(self.accounts().get_or_insert(found.id, jid))
-    }
-
     /// Sends a message or an IQ request from the bare JID of an account. Later stanzas cannot overtake it.
     ///
     /// # Errors

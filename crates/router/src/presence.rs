@@ -52,7 +52,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     for session in &sessions {
         let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
         let has_entered = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
-        if is_meant && router.admit(session, &flow.stanza).is_continue() {
+        if is_meant && router.admission.admit(session, &flow.stanza).is_continue() {
             router.device_hooks.presence_admitted(session, &flow.stanza);
             router.forwarder.send_to_session(session, flow.stanza.clone());
         }

@@ -22,8 +22,8 @@ impl Router {
             tracing::warn!(target: "router", %error, "could not inform all contacts of a deleted account");
         }
         let reason = StreamError::with_text(StreamCondition::NotAuthorized, "the account was removed");
-        self.send_close(&account.jid, &reason, true);
-        self.close_here(&account.jid, &reason, None);
+        self.access.send_close(&account.jid, &reason, true);
+        self.access.close_here(&account.jid, &reason, None);
         self.accounts().forget(&account.jid);
     }
 

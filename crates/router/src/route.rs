@@ -2,13 +2,9 @@
 
 use std::sync::Arc;
 
-use events::EventType;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
-use storage::LogDirection;
 
-use crate::{
-    Flow, Point, Router, Session, Step, message_store, panics::catch_panic, pending_acks::StanzaNumber, unavailable,
-};
+use crate::{Flow, Point, Router, Session, panics::catch_panic, pending_acks::StanzaNumber, unavailable};
 
 impl Router {
     /// Handles a stanza from a local client: see [`Router::accept`].
@@ -36,37 +32,6 @@ impl Router {
         };
         self.run_stages(Point::Routed, flow).await?;
         outcome
-    }
-
-    /// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the
-    /// own account is archived and copied when it is received.
-    pub(crate) fn keep_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
-        let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
-            return Ok(());
-        };
-        let account = &sender.account;
-        if to.bare_str() == account.jid.as_str() {
-            return Ok(());
-        }
-        let is_archived = self.is_archived(account, &flow.stanza, LogDirection::Sent);
-        // Local accounts write the event when they take the message, and rooms have their own.
-        let needs_event = self.storage().events().are_wanted(EventType::MessageSent)
-            && !self.hosts().contains(to.domain())
-            && !self.trust_policy.is_relay(to);
-        let id = (is_archived || needs_event).then(|| self.storage().log().next_id());
-        let event = id.filter(|_| needs_event);
-        let event = event.and_then(|id| self.sent_event(&flow.stanza, id, None));
-        let row = id.filter(|_| is_archived);
-        if let Some(row) = row {
-            message_store::append_sent(self, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
-            flow.keep_commit();
-            self.tracer.trace_flow(flow, Step::ArchivedForSender);
-            message_store::throttle_sender(self, flow);
-        } else {
-            self.publish_for(flow, event)?;
-        }
-        self.copy_sent(sender, &flow.stanza, row);
-        Ok(())
     }
 
     /// Presence of a local client: a feature handles it, or it goes to its recipient.
@@ -160,7 +125,7 @@ impl Router {
             Some(session) => {
                 answer.from = Some(answer.from.unwrap_or_else(|| session.account.jid.clone()));
                 if matches!(answer.kind, Kind::Message(_)) {
-                    self.copy_error(session, &answer);
+                    self.carbons.copy_error(self, session, &answer);
                 }
                 self.forwarder.send_to_session(session, answer);
             }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
-use crate::{Context, Flow, Hosts, Point, Router, deliver, expects_answer, iq, multicast::expand_multicast, presence};
+use crate::{Context, Flow, Hosts, Point, Router, expects_answer, iq, multicast::expand_multicast, presence};
 
 /// Permit to send a long answer. The next one waits until this is dropped.
 pub type AnswerPermit = Box<dyn Send + Sync>;
@@ -109,7 +109,7 @@ impl Service for Accounts {
             return Ok(());
         }
         match flow.stanza.kind {
-            Kind::Message(_) => deliver::message(&cx.router, flow).await,
+            Kind::Message(_) => cx.router.delivery.deliver_message(&cx.router, flow).await,
             Kind::Presence(_) => presence::received(&cx.router, flow).await,
             Kind::Iq(_) => iq::route(&cx.router, flow).await,
         }

@@ -3,11 +3,9 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, Stanza};
-use storage::LogId;
 
 use crate::{
     Delivery, Router, Session, Waiting,
-    available::HeldMessages,
     inbox::{self, Remaining},
     message_rules::should_store,
     peers::frame::MessageOutcome,
@@ -32,7 +30,7 @@ impl Router {
                 .notify_released(account, &origins, row, MessageOutcome::Disconnected);
         }
         if matches!(session.inbox.remaining(), Remaining::Rows(_)) {
-            self.spawn_replay(account.clone());
+            self.replayer.spawn_replay(self, account.clone());
         }
     }
 
@@ -61,19 +59,20 @@ impl Router {
         }
         // Other sessions get these messages before newer ones.
         let is_replay_due = session.inbox.remaining() != Remaining::Nothing;
-        let held = (is_replay_due || !waiting.is_empty()).then(|| self.hold_messages_of_others(session));
+        let held = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_messages_of_others(session));
         for one in &mut waiting {
             if let Waiting::Whole(delivery) = one {
                 self.tracer
                     .trace_delivery(session, delivery, crate::Step::NotAcknowledged);
-                self.store_delivery(session, delivery).await;
+                self.message_log.store_delivery(self, session, delivery).await;
             }
         }
         // A client that logs in now gets them in order, too.
         self.on_disconnected(session);
         let cx = self.context_for(Some(session.account.jid.clone()));
         let goes_on = self.device_hooks.session_ending(self, session);
-        cx.publish_left_behind(session, waiting.iter().filter(|_| !goes_on));
+        self.message_events
+            .publish_left_behind(session, waiting.iter().filter(|_| !goes_on));
         for feature in self.features().iter().filter(|_| !goes_on) {
             feature.session_ended(&cx, session).await;
         }
@@ -91,25 +90,10 @@ impl Router {
         // From now on the client can bind the resource again, and gets the messages from the log.
         session.set_ended();
         if is_replay_due || !rows.is_empty() {
-            self.replay_again(account).await;
+            self.replayer.replay_again(self, account).await;
         }
         drop(held);
         self.redirect_all(session, others).await;
-    }
-
-    /// Holds back new messages for the account's other sessions on this node.
-    fn hold_messages_of_others(&self, session: &Session) -> Vec<HeldMessages> {
-        let mut others = self.directory().sessions(session.account.jid.as_str());
-        others.retain(|other| other.generation != session.generation && other.takes_messages());
-        others.iter().map(HeldMessages::of).collect()
-    }
-
-    /// Gives rows back that a session had and whose messages its client has not got. The account's other sessions get
-    /// them; without one they stay stored.
-    pub(crate) async fn give_back(self: &Arc<Self>, session: &Session, rows: &[LogId]) {
-        rows.iter().for_each(|row| session.account.mark_waiting(*row));
-        self.forwarder.unlock_messages(session, rows);
-        self.replay_again(&session.account).await;
     }
 
     /// Reroutes or bounces stanzas that a session will never deliver and that are not in the message log.

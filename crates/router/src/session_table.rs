@@ -12,8 +12,8 @@ use protocol::{Jid, StreamError};
 use smallvec::SmallVec;
 
 use crate::{
-    Account, ClientInfo, Directory, Inbox, Session,
-    peers::{ClusterState, SessionEntry},
+    Account, ClientInfo, Directory, Flow, Inbox, Session,
+    peers::{ClusterState, Entries, SessionEntry, frame::HOPS_MAX},
 };
 
 /// The sessions of all nodes. It publishes local sessions to the cluster and resolves resource conflicts.
@@ -170,5 +170,14 @@ impl SessionTable {
     #[must_use]
     pub fn find_remote(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
         self.cluster_state.remote_sessions.find(full)
+    }
+
+    /// The account's sessions on other nodes. Empty if the stanza was sent to too many nodes without success.
+    pub(crate) fn reachable_sessions(&self, flow: &Flow<'_>, bare: &str) -> Entries {
+        if flow.hops < HOPS_MAX {
+            self.cluster_state.remote_sessions.of(bare)
+        } else {
+            Entries::new()
+        }
     }
 }

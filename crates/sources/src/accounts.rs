@@ -345,7 +345,7 @@ impl Sources {
 
     pub(crate) async fn access_changed(&self, jid: &Jid, account: AccountId) {
         if let Some(router) = self.router() {
-            Box::pin(router.access_changed(jid, account, None)).await;
+            Box::pin(router.access().access_changed(jid, account, None)).await;
         }
     }
 }

@@ -104,7 +104,7 @@ impl Operation for SendMessage {
             return Err(OpsError::TooFast);
         }
         let (key, message) = (self.idempotency_key.take(), self.message(router)?);
-        let account = router.account_to_act_for(&from).await.map_err(not_sent)?;
+        let account = router.access().account_to_act_for(&from).await.map_err(not_sent)?;
         let to = message.to.clone().unwrap_or_else(|| from.clone());
         if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
             return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));

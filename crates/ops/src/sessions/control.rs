@@ -40,7 +40,8 @@ pub trait SessionControl: Send + Sync {
     /// nothing, so the clients can reconnect.
     fn close(&self, jid: &Jid, reason: &str) -> usize;
 
-    /// Makes a committed revocation take effect at once: [`Router::access_changed`]. Returns the number of sessions that
+    /// Makes a committed revocation take effect at once:
+    /// [`AccessControl::access_changed`](router::AccessControl::access_changed). Returns the number of sessions that
     /// the account had on all nodes.
     fn access_changed<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a, usize> {
         Box::pin(std::future::ready(0))
@@ -214,14 +215,14 @@ impl SessionControl for LocalSessions {
         let remote = self.0.session_table().remote_sessions(jid);
         let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
         let error = StreamError::with_text(StreamCondition::PolicyViolation, reason.to_owned());
-        self.0.close_sessions(jid, &error, None) + matching.count()
+        self.0.access().close_sessions(jid, &error, None) + matching.count()
     }
 
     fn access_changed<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a, usize> {
         let sessions =
             self.0.directory().sessions(account.as_str()).len() + self.0.session_table().remote_sessions(account).len();
         Box::pin(async move {
-            self.0.access_changed(account, id, None).await;
+            self.0.access().access_changed(account, id, None).await;
             sessions
         })
     }

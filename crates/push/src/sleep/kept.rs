@@ -286,7 +286,9 @@ impl RoomTracker {
             if is_new && !message.from.as_ref().is_some_and(is_blocked) {
                 note_replayed(session, &message);
                 let delivery = Delivery::new(message.to(session.jid.clone()));
-                if !router.admit(session, &delivery.stanza).is_continue() || session.inbox.push(delivery).is_err() {
+                if !router.admission().admit(session, &delivery.stanza).is_continue()
+                    || session.inbox.push(delivery).is_err()
+                {
                     break;
                 }
             }

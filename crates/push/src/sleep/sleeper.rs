@@ -221,7 +221,10 @@ impl Sleeper {
             if self.handle_own(&delivery.stanza).await || !self.note_recent(&delivery.stanza) {
                 continue;
             }
-            self.router.store_delivery(&self.session, &mut delivery).await;
+            self.router
+                .message_log()
+                .store_delivery(&self.router, &self.session, &mut delivery)
+                .await;
             self.note_room_message(&delivery.stanza);
             self.keeper.offer(&delivery).await;
             let refused = match &mut self.backlog {
@@ -333,7 +336,7 @@ impl Sleeper {
         let mut others = (here.map(|other| (other.priority(), other.has_carbons())))
             .chain(elsewhere.iter().map(|other| (other.priority, other.has_carbons)));
         if others.any(|(priority, has_carbons)| priority >= Some(0) && !has_carbons) {
-            router.spawn_replay(account.clone());
+            router.replayer().spawn_replay(router, account.clone());
         }
     }
 

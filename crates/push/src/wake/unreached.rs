@@ -57,7 +57,9 @@ impl Waker {
         if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
             // It is for one client, as a private message in a room is. Other sessions get their own, or need none. A
             // device that logs in later finds it in the archive.
-            let is_archived = router.is_archived(account, &flow.stanza, LogDirection::Received);
+            let is_archived = router
+                .message_log()
+                .is_archived(account, &flow.stanza, LogDirection::Received);
             let has_session = |resource: &str| {
                 to.with_resource(resource)
                     .is_ok_and(|jid| self.session_table.is_bound(&jid))

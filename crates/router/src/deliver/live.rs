@@ -6,7 +6,8 @@ use protocol::{Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::{LogDirection, LogId};
 
 use super::{
-    recipients::{Recipients, Route, find_route},
+    MessageDelivery,
+    recipients::{Recipients, Route},
     repeats::is_of_room,
 };
 use crate::{
@@ -44,110 +45,209 @@ impl MessageId {
     }
 }
 
-/// Delivers a message to live sessions, and stores it first if it could be lost on its way. Its stanza ID is that of
-/// its row, and is added before any session gets it.
-pub(super) fn deliver_live(
-    router: &Arc<Router>,
-    flow: &mut Flow<'_>,
-    account: &Arc<Account>,
-    to: &Jid,
-    mut recipients: Recipients,
-) -> Result<DeliveryOutcome, StanzaError> {
-    let can_store = !account.is_anonymous && should_store(&flow.stanza);
-    if !can_store {
-        match recipients.keep_admitted(router, &flow.stanza) {
-            FilterResult::Continue => {}
-            FilterResult::Drop => return Ok(DeliveryOutcome::Done),
-            FilterResult::Refuse(error) => return Err(error),
-        }
-    }
-    let bytes = flow.stanza.size();
-    let is_crowded = |session: &Arc<Session>| router.is_crowded_for(session, &flow.stanza, bytes);
-    let is_archived = can_store && router.is_archived(account, &flow.stanza, LogDirection::Received);
-    let id = MessageId {
-        id: router.storage().log().next_id(),
-        is_stored: is_archived
-            || can_store
-                && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
-                    || flow.fingerprint.is_some() && is_of_room(&flow.stanza)
-                    || recipients.local.iter().any(is_crowded)),
-    };
-    let is_new = std::mem::take(&mut flow.is_new);
-    let event = is_new
-        .then(|| router.sent_event(&flow.stanza, id.id, id.row()))
-        .flatten();
-    if let Some(row) = id.row() {
-        let (sessions, nodes) = (recipients.generations(), recipients.nodes());
-        account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
-            let commit = (Vec::from_iter(event), flow.ack_guard());
-            message_store::append(router, account, row, &flow.stanza, is_archived, commit)
-        })?;
-        message_store::add_stanza_id(account, &mut flow.stanza, row);
-        router.repeats.add_first(flow, row, recipients.jids());
-        router
-            .tracer
-            .trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
-    } else {
-        router.publish_for(flow, event)?;
-    }
-    message_store::throttle_sender(router, flow);
-    let taken = send_to_recipients(router, flow, account, id, &recipients);
-    if taken.by_recipient {
-        return Ok(DeliveryOutcome::Done);
-    }
-    // All of these sessions have just ended, or moved to another node. Those that moved are found there.
-    if !router.cluster_state().is_standalone()
-        && let Route::Sessions(mut recipients) = find_route(router, flow, to)
-    {
-        if taken.by_copy {
-            recipients.carbons = CarbonRecipients::default();
-        }
-        if let Some(row) = id.row() {
-            let (sessions, nodes) = (recipients.generations(), recipients.nodes());
-            match taken.by_copy {
-                true => account.in_flight().add(row, &sessions, &nodes),
-                false => account.in_flight().start(row, &sessions, nodes, bytes),
+impl MessageDelivery {
+    /// Delivers a message to live sessions, and stores it first if it could be lost on its way. Its stanza ID is that of
+    /// its row, and is added before any session gets it.
+    pub(super) fn deliver_live(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: &Arc<Account>,
+        to: &Jid,
+        mut recipients: Recipients,
+    ) -> Result<DeliveryOutcome, StanzaError> {
+        let can_store = !account.is_anonymous && should_store(&flow.stanza);
+        if !can_store {
+            match recipients.keep_admitted(router, &flow.stanza) {
+                FilterResult::Continue => {}
+                FilterResult::Drop => return Ok(DeliveryOutcome::Done),
+                FilterResult::Refuse(error) => return Err(error),
             }
         }
-        if send_to_recipients(router, flow, account, id, &recipients).by_recipient {
+        let bytes = flow.stanza.size();
+        let is_crowded = |session: &Arc<Session>| self.admission.is_crowded_for(session, &flow.stanza, bytes);
+        let is_archived = can_store
+            && self
+                .message_log
+                .is_archived(account, &flow.stanza, LogDirection::Received);
+        let id = MessageId {
+            id: self.storage.log().next_id(),
+            is_stored: is_archived
+                || can_store
+                    && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
+                        || flow.fingerprint.is_some() && is_of_room(&flow.stanza)
+                        || recipients.local.iter().any(is_crowded)),
+        };
+        let is_new = std::mem::take(&mut flow.is_new);
+        let event = is_new
+            .then(|| self.message_events.sent_event(&flow.stanza, id.id, id.row()))
+            .flatten();
+        if let Some(row) = id.row() {
+            let (sessions, nodes) = (recipients.generations(), recipients.nodes());
+            account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
+                let commit = (Vec::from_iter(event), flow.ack_guard());
+                self.message_log
+                    .append(router, account, row, &flow.stanza, is_archived, commit)
+            })?;
+            message_store::add_stanza_id(account, &mut flow.stanza, row);
+            self.repeats.add_first(flow, row, recipients.jids());
+            self.tracer
+                .trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
+        } else {
+            self.message_events.publish_for(flow, event)?;
+        }
+        self.message_log.throttle_sender(flow);
+        let taken = self.send_to_recipients(router, flow, account, id, &recipients);
+        if taken.by_recipient {
             return Ok(DeliveryOutcome::Done);
         }
-    }
-    if taken.by_copy {
-        return Ok(DeliveryOutcome::Done);
-    }
-    Ok(id
-        .row()
-        .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
-}
-
-/// If a message is a further copy of a stored one, delivers it with the row of that one, and returns true. Only the
-/// session that it names gets it.
-pub(super) fn deliver_repeat(router: &Arc<Router>, flow: &mut Flow<'_>, account: &Account, to: &Jid) -> bool {
-    let now = || router.storage().log().next_id().timestamp();
-    let repeat = (flow.fingerprint).and_then(|fingerprint| router.repeats.add_copy(fingerprint, to, now()));
-    let Some(repeat) = repeat else { return false };
-    let _guard = router.cluster_state().routing_guard(to.bare_str());
-    let Route::Sessions(mut recipients) = find_route(router, flow, to) else {
-        return true;
-    };
-    if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
-        return true;
-    }
-    recipients.carbons = CarbonRecipients::default();
-    let (row, sessions) = (repeat.row, recipients.generations());
-    account.in_flight().add(row, &sessions, &recipients.nodes());
-    message_store::add_stanza_id(account, &mut flow.stanza, row);
-    let id = MessageId {
-        id: row,
-        is_stored: true,
-    };
-    if !send_to_recipients(router, flow, account, id, &recipients).by_recipient {
-        for session in sessions {
-            account.in_flight().give_back(row, session);
+        // All of these sessions have just ended, or moved to another node. Those that moved are found there.
+        if !self.cluster_state.is_standalone()
+            && let Route::Sessions(mut recipients) = self.find_route(flow, to)
+        {
+            if taken.by_copy {
+                recipients.carbons = CarbonRecipients::default();
+            }
+            if let Some(row) = id.row() {
+                let (sessions, nodes) = (recipients.generations(), recipients.nodes());
+                match taken.by_copy {
+                    true => account.in_flight().add(row, &sessions, &nodes),
+                    false => account.in_flight().start(row, &sessions, nodes, bytes),
+                }
+            }
+            if self
+                .send_to_recipients(router, flow, account, id, &recipients)
+                .by_recipient
+            {
+                return Ok(DeliveryOutcome::Done);
+            }
         }
+        if taken.by_copy {
+            return Ok(DeliveryOutcome::Done);
+        }
+        Ok(id
+            .row()
+            .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
     }
-    true
+
+    /// If a message is a further copy of a stored one, delivers it with the row of that one, and returns true. Only the
+    /// session that it names gets it.
+    pub(super) fn deliver_repeat(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: &Account,
+        to: &Jid,
+    ) -> bool {
+        let now = || self.storage.log().next_id().timestamp();
+        let repeat = (flow.fingerprint).and_then(|fingerprint| self.repeats.add_copy(fingerprint, to, now()));
+        let Some(repeat) = repeat else { return false };
+        let _guard = self.cluster_state.routing_guard(to.bare_str());
+        let Route::Sessions(mut recipients) = self.find_route(flow, to) else {
+            return true;
+        };
+        if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
+            return true;
+        }
+        recipients.carbons = CarbonRecipients::default();
+        let (row, sessions) = (repeat.row, recipients.generations());
+        account.in_flight().add(row, &sessions, &recipients.nodes());
+        message_store::add_stanza_id(account, &mut flow.stanza, row);
+        let id = MessageId {
+            id: row,
+            is_stored: true,
+        };
+        if !self
+            .send_to_recipients(router, flow, account, id, &recipients)
+            .by_recipient
+        {
+            for session in sessions {
+                account.in_flight().give_back(row, session);
+            }
+        }
+        true
+    }
+
+    /// Sends a message to its recipients, for which its row is in flight. If none of them can take it, it is still in the
+    /// flow. If there are no copies either, its row is in flight to the last local recipient.
+    fn send_to_recipients(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut Flow<'_>,
+        account: &Account,
+        id: MessageId,
+        recipients: &Recipients,
+    ) -> Taken {
+        let mut taken = self.send_to_remote(account, flow, id.row(), recipients);
+        let trace = flow.trace;
+        let release_message = |session: &Session| {
+            if let Some(row) = id.row() {
+                // No other node waits for the release, because the row was appended here.
+                account.in_flight().give_back(row, session.generation);
+            }
+        };
+        let push = |flow: &mut Flow<'_>, session: &Arc<Session>, stanza| {
+            let delivery = self
+                .admission
+                .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
+            let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
+            queued.inspect(|()| flow.note_reached(&session.jid))
+        };
+        if !recipients.carbons.local.is_empty() {
+            let copy = Carbon::Received.of(&flow.stanza, &account.jid);
+            for session in &recipients.carbons.local {
+                match push(flow, session, copy.clone().to(session.jid.clone())) {
+                    Ok(()) => taken.by_copy = true,
+                    Err(_) => release_message(session),
+                }
+            }
+        }
+        let Some((last, others)) = recipients.local.split_last() else {
+            return taken;
+        };
+        for session in others {
+            let stanza = flow.stanza.clone();
+            match push(flow, session, stanza) {
+                Ok(()) => taken.by_recipient = true,
+                Err(_) => release_message(session),
+            }
+        }
+        let stanza = flow.take_stanza();
+        match push(flow, last, stanza) {
+            Ok(()) => taken.by_recipient = true,
+            Err(refused) => {
+                if taken.is_any() {
+                    release_message(last);
+                }
+                flow.stanza = *refused.into_delivery().stanza;
+            }
+        }
+        taken
+    }
+
+    /// Sends a message once to each node that has recipients.
+    fn send_to_remote(
+        &self,
+        account: &Account,
+        flow: &mut Flow<'_>,
+        log_id: Option<LogId>,
+        recipients: &Recipients,
+    ) -> Taken {
+        let mut taken = Taken::default();
+        let behind = account.last_waiting();
+        for node in recipients.nodes() {
+            let to = on_node(&recipients.remote, node);
+            let carbons = on_node(&recipients.carbons.remote, node);
+            if self.forwarder.send_to_node(flow, log_id, behind, node, to, carbons) {
+                taken.by_recipient |= !to.is_empty();
+                taken.by_copy |= !carbons.is_empty();
+                to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
+            } else if let Some(id) = log_id {
+                account.in_flight().release_remote(id, node, 0);
+            }
+        }
+        taken
+    }
 }
 
 /// Clients that have taken a message.
@@ -163,84 +263,6 @@ impl Taken {
     fn is_any(self) -> bool {
         self.by_recipient || self.by_copy
     }
-}
-
-/// Sends a message to its recipients, for which its row is in flight. If none of them can take it, it is still in the
-/// flow. If there are no copies either, its row is in flight to the last local recipient.
-fn send_to_recipients(
-    router: &Arc<Router>,
-    flow: &mut Flow<'_>,
-    account: &Account,
-    id: MessageId,
-    recipients: &Recipients,
-) -> Taken {
-    let mut taken = send_to_remote(router, account, flow, id.row(), recipients);
-    let trace = flow.trace;
-    let release_message = |session: &Session| {
-        if let Some(row) = id.row() {
-            // No other node waits for the release, because the row was appended here.
-            account.in_flight().give_back(row, session.generation);
-        }
-    };
-    let push = |flow: &mut Flow<'_>, session: &Arc<Session>, stanza| {
-        let delivery = router.mark_stranger(session, router.tracer.with_trace(session, id.delivery(stanza), trace));
-        let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
-        queued.inspect(|()| flow.note_reached(&session.jid))
-    };
-    if !recipients.carbons.local.is_empty() {
-        let copy = Carbon::Received.of(&flow.stanza, &account.jid);
-        for session in &recipients.carbons.local {
-            match push(flow, session, copy.clone().to(session.jid.clone())) {
-                Ok(()) => taken.by_copy = true,
-                Err(_) => release_message(session),
-            }
-        }
-    }
-    let Some((last, others)) = recipients.local.split_last() else {
-        return taken;
-    };
-    for session in others {
-        let stanza = flow.stanza.clone();
-        match push(flow, session, stanza) {
-            Ok(()) => taken.by_recipient = true,
-            Err(_) => release_message(session),
-        }
-    }
-    let stanza = flow.take_stanza();
-    match push(flow, last, stanza) {
-        Ok(()) => taken.by_recipient = true,
-        Err(refused) => {
-            if taken.is_any() {
-                release_message(last);
-            }
-            flow.stanza = *refused.into_delivery().stanza;
-        }
-    }
-    taken
-}
-
-/// Sends a message once to each node that has recipients.
-fn send_to_remote(
-    router: &Router,
-    account: &Account,
-    flow: &mut Flow<'_>,
-    log_id: Option<LogId>,
-    recipients: &Recipients,
-) -> Taken {
-    let mut taken = Taken::default();
-    let behind = account.last_waiting();
-    for node in recipients.nodes() {
-        let to = on_node(&recipients.remote, node);
-        let carbons = on_node(&recipients.carbons.remote, node);
-        if router.forwarder.send_to_node(flow, log_id, behind, node, to, carbons) {
-            taken.by_recipient |= !to.is_empty();
-            taken.by_copy |= !carbons.is_empty();
-            to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
-        } else if let Some(id) = log_id {
-            account.in_flight().release_remote(id, node, 0);
-        }
-    }
-    taken
 }
 
 /// Those of the sessions, sorted by node, that are on this node.

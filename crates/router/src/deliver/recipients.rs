@@ -5,12 +5,13 @@ use std::sync::Arc;
 use protocol::{Jid, Kind, MessageType, Stanza};
 use smallvec::SmallVec;
 
+use super::MessageDelivery;
 use crate::{
     FilterResult, Flow, Router,
     carbons::{self, CarbonRecipients},
     directory::Sessions,
     message_rules::is_second_hand,
-    peers::{Entries, frame::HOPS_MAX},
+    peers::Entries,
 };
 
 /// Sessions that get one message.
@@ -34,34 +35,27 @@ pub(super) enum Route {
     Drop,
 }
 
-/// Finds the route of a message. While a session moves between nodes, neither table may have it for a moment. So in a
-/// cluster the search is repeated once.
-pub(super) fn find_route(router: &Router, flow: &Flow<'_>, to: &Jid) -> Route {
-    match find_route_once(router, flow, to) {
-        Route::Sessions(recipients) => Route::Sessions(recipients),
-        other if router.cluster_state().is_standalone() => other,
-        _ => find_route_once(router, flow, to),
+impl MessageDelivery {
+    /// Finds the route of a message. While a session moves between nodes, neither table may have it for a moment. So in a
+    /// cluster the search is repeated once.
+    pub(super) fn find_route(&self, flow: &Flow<'_>, to: &Jid) -> Route {
+        match self.find_route_once(flow, to) {
+            Route::Sessions(recipients) => Route::Sessions(recipients),
+            other if self.cluster_state.is_standalone() => other,
+            _ => self.find_route_once(flow, to),
+        }
     }
-}
 
-fn find_route_once(router: &Router, flow: &Flow<'_>, to: &Jid) -> Route {
-    let sessions = router.directory().sessions(to.bare_str());
-    let mut entries = remote_sessions(router, flow, to.bare_str());
-    // A session that moves is in both tables for a moment. Its inbox on this node forwards to the new node.
-    entries.retain(|entry| sessions.iter().all(|session| session.jid != entry.jid));
-    let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
-    if let Route::Sessions(recipients) = &mut route {
-        recipients.add_carbons(flow, to, &sessions, &entries);
-    }
-    route
-}
-
-/// The account's sessions on other nodes. Empty if the stanza was sent to too many nodes without success.
-pub(crate) fn remote_sessions(router: &Router, flow: &Flow<'_>, bare: &str) -> Entries {
-    if flow.hops < HOPS_MAX {
-        router.cluster_state().remote_sessions.of(bare)
-    } else {
-        Entries::new()
+    fn find_route_once(&self, flow: &Flow<'_>, to: &Jid) -> Route {
+        let sessions = self.directory.sessions(to.bare_str());
+        let mut entries = self.session_table.reachable_sessions(flow, to.bare_str());
+        // A session that moves is in both tables for a moment. Its inbox on this node forwards to the new node.
+        entries.retain(|entry| sessions.iter().all(|session| session.jid != entry.jid));
+        let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
+        if let Route::Sessions(recipients) = &mut route {
+            recipients.add_carbons(flow, to, &sessions, &entries);
+        }
+        route
     }
 }
 
@@ -148,18 +142,20 @@ impl Recipients {
         self.carbons = carbons;
     }
 
-    /// Leaves out the sessions on this node that do not [admit](Router::admit) a message. Returns the decision of the
-    /// last one if no recipient is left.
+    /// Leaves out the sessions on this node that do not [admit](crate::Admission::admit) a message. Returns the
+    /// decision of the last one if no recipient is left.
     pub(super) fn keep_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
         let mut refusal = FilterResult::Continue;
         for sessions in [&mut self.carbons.local, &mut self.local] {
-            sessions.retain(|session| match router.admit_or_leave(session, message) {
-                FilterResult::Continue => true,
-                other => {
-                    refusal = other;
-                    false
-                }
-            });
+            sessions.retain(
+                |session| match router.admission.admit_or_leave(router, session, message) {
+                    FilterResult::Continue => true,
+                    other => {
+                        refusal = other;
+                        false
+                    }
+                },
+            );
         }
         if self.is_empty() {
             refusal

@@ -19,7 +19,7 @@ use storage::LogId;
 use tokio::time::Instant;
 
 use super::FlushStatus;
-use crate::{Delivery, Inbox, Refused, Router, Session};
+use crate::{Delivery, Inbox, Refused, Replayer, Router, Session};
 
 /// Delay before another node is asked again whether it has written the row.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -175,11 +175,12 @@ impl Session {
     }
 }
 
-impl Router {
+impl Replayer {
     /// Queues a stanza from another node for a session. If `behind` names a row that waits in the log, that row is
     /// replayed first.
     pub(super) fn push_behind(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         node: u64,
         session: &Arc<Session>,
         behind: Option<LogId>,
@@ -189,25 +190,27 @@ impl Router {
             && session.takes_messages()
             && session.backlog.require(row, &session.inbox)
         {
-            self.fetch_backlog(node, session, row);
+            self.fetch_backlog(router, node, session, row);
         }
         session.inbox.push_remote(delivery)
     }
 
-    fn fetch_backlog(self: &Arc<Self>, node: u64, session: &Arc<Session>, row: LogId) {
+    fn fetch_backlog(&self, router: &Arc<Router>, node: u64, session: &Arc<Session>, row: LogId) {
         monitoring::CLUSTER_BACKLOGS_FETCHED.increment();
-        let (router, for_session) = (self.clone(), session.clone());
-        self.cluster_state().spawn(async move {
-            if !router.replay_if_written(node, row, &for_session).await {
-                // Not through `ClusterState::spawn`: this task waits for other nodes, so `Router::settled` must not
-                // wait for it.
-                tokio::spawn(async move { router.retry_fetch(node, row, &for_session).await });
+        self.cluster_state.spawn({
+            let router = router.clone();
+            let session = session.clone();
+            async move {
+                if !router.replayer.replay_if_written(&router, node, row, &session).await {
+                    // Not through `ClusterState::spawn`: this task waits for other nodes, so `Router::settled` must not wait for it.
+                    tokio::spawn(async move { router.replayer.retry_fetch(&router, node, row, &session).await });
+                }
             }
         });
-        let (router, session) = (self.clone(), session.clone());
+        let (router, session) = (router.clone(), session.clone());
         tokio::spawn(async move {
             while session.backlog.requires(row) {
-                router.wait_for_stable_membership(STUCK_TIMEOUT).await;
+                router.replayer.wait_for_stable_membership(STUCK_TIMEOUT).await;
                 // A session that ended on a fenced node keeps its priority.
                 if session.has_ended() || !session.takes_messages() || !session.backlog.may_progress() {
                     session.backlog.drop_required(row, &session.inbox);
@@ -217,7 +220,7 @@ impl Router {
     }
 
     /// Replays the account's log if the other node has written this row. Returns false if it has not.
-    async fn replay_if_written(self: &Arc<Self>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
+    async fn replay_if_written(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
         let status = self.forwarder.flush_status(vec![node]).await;
         session.note_flush_status(status);
         if status != FlushStatus::All {
@@ -225,14 +228,14 @@ impl Router {
         }
         session.backlog.mark_written(row);
         let _lock = session.account.delivery_lock().await;
-        self.replay(session).await;
+        self.replay(router, session).await;
         true
     }
 
-    async fn retry_fetch(self: &Arc<Self>, node: u64, row: LogId, session: &Arc<Session>) {
+    async fn retry_fetch(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) {
         loop {
             tokio::time::sleep(RETRY_DELAY).await;
-            if !session.backlog.requires(row) || self.replay_if_written(node, row, session).await {
+            if !session.backlog.requires(row) || self.replay_if_written(router, node, row, session).await {
                 return;
             }
         }
@@ -241,12 +244,12 @@ impl Router {
     /// Waits until this node has stayed in its cluster for `duration` without joining again.
     async fn wait_for_stable_membership(&self, duration: Duration) {
         loop {
-            let me = self.cluster_state().me();
+            let me = self.cluster_state.me();
             tokio::time::sleep(duration).await;
-            if self.is_active() && self.cluster_state().me() == me {
+            if self.cluster_state.is_active() && self.cluster_state.me() == me {
                 return;
             }
-            self.until_active().await;
+            self.cluster_state.until_active().await;
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use protocol::{Jid, Stanza, StreamError};
+use protocol::{Jid, Stanza};
 
 use super::frame::{self, ADDRESSES_MAX, Frame};
 use crate::{Account, Flow, Forwarder, Router, presence};
@@ -21,37 +21,6 @@ impl Router {
                 false => self.route(presence).await,
             }
         }
-    }
-
-    /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. For a bare JID also the streams that
-    /// have no resource yet. Keeps the local session whose generation is `spared`. Returns the number of sessions
-    /// closed on this node.
-    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
-        self.send_close(account, reason, false);
-        self.close_here(account, reason, spared)
-    }
-
-    pub(crate) fn close_here(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
-        if account.is_bare()
-            && let Some(account) = self.accounts().cached(account.as_str())
-        {
-            account.close_unbound(i64::MAX);
-        }
-        let sessions = self.directory().sessions(account.bare_str());
-        let meant = sessions.iter().filter(|session| {
-            let is_meant = account.is_bare() || session.jid == *account;
-            is_meant && Some(session.generation) != spared
-        });
-        meant.map(|session| session.close(reason.clone())).count()
-    }
-
-    pub(crate) fn send_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
-        self.cluster_state().send_all(&Frame::CloseSessions {
-            account: account.as_str(),
-            condition: reason.condition.as_str(),
-            text: reason.text.as_deref().unwrap_or_default(),
-            is_removed,
-        });
     }
 
     /// Sends presence to sessions on this node only.

@@ -52,7 +52,10 @@ impl Router {
                 }
                 continue;
             };
-            let decision = position.row.is_none().then(|| self.admit_or_leave(&session, stanza));
+            let decision = position
+                .row
+                .is_none()
+                .then(|| self.admission.admit_or_leave(self, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
@@ -104,8 +107,11 @@ impl Router {
             in_flight.arrive(row, session.generation, node);
         }
         let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
-        let delivery = self.mark_stranger(session, delivery);
-        let put = |delivery| self.push_behind(node, session, position.behind, delivery);
+        let delivery = self.admission.mark_stranger(session, delivery);
+        let put = |delivery| {
+            self.replayer
+                .push_behind(self, node, session, position.behind, delivery)
+        };
         let is_taken = self.queue_watched(session, delivery, put).is_ok();
         if let Some(row) = position.row.filter(|_| !is_taken) {
             in_flight.give_back(row, session.generation);
@@ -121,7 +127,7 @@ impl Router {
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             if let Some(session) = self.session_of(target.generation, &jid)
-                && self.admit(&session, &copy).is_continue()
+                && self.admission.admit(&session, &copy).is_continue()
             {
                 session.note_archive_read(row);
                 let delivery = Delivery::new(copy.clone().to(jid));
@@ -142,7 +148,7 @@ impl Router {
         if !session.is_known_to_sender(&request) {
             return self.spawn_bounce(&request, &Condition::ServiceUnavailable.into());
         }
-        if let FilterResult::Refuse(error) = self.admit(&session, &request) {
+        if let FilterResult::Refuse(error) = self.admission.admit(&session, &request) {
             return self.spawn_bounce(&request, &error);
         }
         let put = |delivery| session.inbox.push_remote(delivery);

@@ -27,7 +27,7 @@ use std::{
 use storage::{LogId, StorageError, StoredMessage};
 
 use super::{FlushStatus, in_flight_query::Elsewhere};
-use crate::{Account, Router, Session, database_timeout::DATABASE_TIMEOUT};
+use crate::{Account, Replayer, Router, Session, database_timeout::DATABASE_TIMEOUT};
 
 /// Delay before the replay is repeated, after the database or a node did not answer in time. Within seconds a node
 /// answers or is declared dead.
@@ -124,7 +124,7 @@ impl Drop for Locks<'_> {
     }
 }
 
-impl Router {
+impl Replayer {
     /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
     /// caller must pass each locked row to the session, or release it with
     /// [`Forwarder::unlock_messages`](crate::Forwarder::unlock_messages). Other rows are returned as `None`.
@@ -132,30 +132,32 @@ impl Router {
     /// # Errors
     /// If the database does not answer, or if it is not known yet which rows are free. Then the replay is repeated later.
     pub(crate) async fn lock_messages(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         session: &Session,
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
-        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(session, cursor)).await {
+        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(router, session, cursor)).await {
             Ok(result) => result,
             Err(_) => Err(StorageError::timed_out("messages were not read within 5 seconds").into()),
         };
         if let Err(LockError::Storage(_)) = &result {
-            self.schedule_replay(&session.account, RETRY_DELAY);
+            self.schedule_replay(router, &session.account, RETRY_DELAY);
         }
         result
     }
 
     async fn read_and_lock(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         session: &Session,
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
-        let (account, log) = (&session.account, self.storage().log());
+        let (account, log) = (&session.account, self.storage.log());
         let page = log.undelivered_page(account.id.into(), cursor.after, PAGE_ROWS).await?;
         let (mut rows, is_last) = (page.rows, page.next.is_none());
         let mut locks = Locks::new(account, &rows);
-        let returning = self.drop_remote_locks(&mut locks, &rows, cursor).await?;
+        let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
         let is_early = |row: &StoredMessage| {
             returning.contains(&row.id) || (locks.rows.contains(&row.id) && cursor.must_wait(row.id))
         };
@@ -164,7 +166,7 @@ impl Router {
             let first = rows.split_off(at)[0].id;
             locks.keep(|row| *row < first);
             if rows.is_empty() {
-                self.schedule_replay(account, ARRIVAL_DELAY);
+                self.schedule_replay(router, account, ARRIVAL_DELAY);
                 return Err(LockError::Later(FlushStatus::Soon));
             }
         }
@@ -183,7 +185,8 @@ impl Router {
     /// Drops the locks of rows that other nodes have in flight or that were deleted. Notes the first row that is on
     /// its way here. Returns the rows that are being given back.
     async fn drop_remote_locks(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         locks: &mut Locks<'_>,
         rows: &[StoredMessage],
         cursor: &mut LogCursor,
@@ -200,11 +203,11 @@ impl Router {
         let elsewhere = match self.forwarder.rows_elsewhere(account, &asked, sent).await {
             Ok(elsewhere) => elsewhere,
             Err(flush_status) => {
-                self.schedule_replay(account, RETRY_DELAY);
+                self.schedule_replay(router, account, RETRY_DELAY);
                 return Err(LockError::Later(flush_status));
             }
         };
-        let log = self.storage().log();
+        let log = self.storage.log();
         let left = log.undelivered_ids(account.id.into(), first..=last).await?;
         let left: HashSet<LogId> = left.into_iter().collect();
         locks.keep(|row| left.contains(row) && !elsewhere.contains_key(row));
@@ -224,28 +227,28 @@ impl Router {
 
     /// Repeats the replay after a delay, in one task for each account. [`Router::settled`] does not wait for this task,
     /// because it waits for other nodes.
-    fn schedule_replay(self: &Arc<Self>, account: &Account, after: Duration) {
-        let Some(account) = self.accounts().cached(account.jid.as_str()) else {
+    fn schedule_replay(&self, router: &Arc<Router>, account: &Account, after: Duration) {
+        let Some(account) = self.accounts.cached(account.jid.as_str()) else {
             return;
         };
         if !account.set_replay_scheduled(true) {
             return;
         }
-        let router = self.clone();
+        let router = router.clone();
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             account.set_replay_scheduled(false);
             let _lock = account.delivery_lock().await;
-            router.replay_to_any(&account).await;
+            router.replayer.replay_to_any(&router, &account).await;
         });
     }
 
     /// Replays the account's log here and on all other nodes, because it has rows that no session has.
-    pub(crate) async fn replay_again(self: &Arc<Self>, account: &Account) {
+    pub(crate) async fn replay_again(&self, router: &Arc<Router>, account: &Account) {
         // A session that begins later reads the log later.
-        if self.directory().has(account.jid.as_str()) {
+        if self.directory.has(account.jid.as_str()) {
             let _lock = account.delivery_lock().await;
-            self.replay_to_any(account).await;
+            self.replay_to_any(router, account).await;
         }
         self.forwarder.notify_waiting(account);
     }

@@ -15,7 +15,7 @@ use storage::{LogId, StorageError};
 use super::{
     Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
 };
-use crate::{Account, ConflictPolicy, Forwarder, Router, Session, in_flight::Origins, resync::REVOKED};
+use crate::{Account, ConflictPolicy, Forwarder, Replayer, Router, Session, in_flight::Origins, resync::REVOKED};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
 const PUBLISH_ATTEMPTS: usize = 8;
@@ -121,18 +121,9 @@ impl Router {
             .forwarder
             .announce_released(self.forwarder.release_rows_of_nodes(is_gone));
         waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
-        self.spawn_replays(waiting);
+        self.replayer.spawn_replays(self, waiting);
         self.notify_services().await;
         self.device_hooks.nodes_changed();
-    }
-
-    /// Replays the logs of these accounts, each in a task of its own.
-    fn spawn_replays(self: &Arc<Self>, accounts: HashSet<Jid>) {
-        for jid in accounts {
-            if let Some(account) = self.accounts().cached(jid.as_str()) {
-                self.spawn_replay(account);
-            }
-        }
     }
 
     /// Joins a cluster, or another one, and publishes the sessions of this node there. Of two sessions with the same
@@ -178,12 +169,12 @@ impl Router {
             self.reroute_undelivered(node, frames).await;
         }
         self.notify_services().await;
-        self.spawn_replays(waiting);
+        self.replayer.spawn_replays(self, waiting);
         self.device_hooks.nodes_changed();
         // In a task of its own, because the database may be slow.
         let router = self.clone();
         self.cluster_state()
-            .spawn(async move { router.replay_all(joined).await });
+            .spawn(async move { router.replayer.replay_all(&router, joined).await });
     }
 
     /// Retries a resync until it succeeds, or until this node leaves or joins again.
@@ -198,34 +189,6 @@ impl Router {
                 }
             }
         }
-    }
-
-    /// Replays the logs of all accounts with sessions here. Retries while the database does not answer, until this node
-    /// leaves or joins again.
-    async fn replay_all(self: Arc<Self>, joined: u64) {
-        while self.cluster_state().is_current(joined) {
-            match self.accounts_with_messages().await {
-                Ok(waiting) => return self.spawn_replays(waiting),
-                Err(error) => {
-                    tracing::warn!(target: "router", %error, "could not read offline messages; retrying in 1 s");
-                    tokio::time::sleep(DATABASE_RETRY_DELAY).await;
-                }
-            }
-        }
-    }
-
-    /// Accounts with sessions here and undelivered messages. Other nodes may have stored these while they did not see
-    /// the sessions.
-    async fn accounts_with_messages(&self) -> Result<HashSet<Jid>, StorageError> {
-        let sessions = self.directory().all().into_iter();
-        let accounts = sessions.map(|session| session.account.clone());
-        let accounts: HashMap<_, _> = accounts
-            .filter(|account| !account.is_anonymous)
-            .map(|account| (account.id, account.jid.clone()))
-            .collect();
-        let ids: Vec<_> = accounts.keys().copied().collect();
-        let found = self.storage().log().with_undelivered(&ids).await?;
-        Ok(found.iter().filter_map(|id| accounts.get(id).cloned()).collect())
     }
 
     /// Publishes a session after this node has joined, and replaces older sessions with the same full JID.
@@ -278,6 +241,45 @@ impl Router {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.cluster_state().is_busy()
+    }
+}
+
+impl Replayer {
+    /// Replays the logs of these accounts, each in a task of its own.
+    fn spawn_replays(&self, router: &Arc<Router>, accounts: HashSet<Jid>) {
+        for jid in accounts {
+            if let Some(account) = self.accounts.cached(jid.as_str()) {
+                self.spawn_replay(router, account);
+            }
+        }
+    }
+
+    /// Replays the logs of all accounts with sessions here. Retries while the database does not answer, until this node
+    /// leaves or joins again.
+    async fn replay_all(&self, router: &Arc<Router>, joined: u64) {
+        while self.cluster_state.is_current(joined) {
+            match self.accounts_with_messages().await {
+                Ok(waiting) => return self.spawn_replays(router, waiting),
+                Err(error) => {
+                    tracing::warn!(target: "router", %error, "could not read offline messages; retrying in 1 s");
+                    tokio::time::sleep(DATABASE_RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Accounts with sessions here and undelivered messages. Other nodes may have stored these while they did not see
+    /// the sessions.
+    async fn accounts_with_messages(&self) -> Result<HashSet<Jid>, StorageError> {
+        let sessions = self.directory.all().into_iter();
+        let accounts = sessions.map(|session| session.account.clone());
+        let accounts: HashMap<_, _> = accounts
+            .filter(|account| !account.is_anonymous)
+            .map(|account| (account.id, account.jid.clone()))
+            .collect();
+        let ids: Vec<_> = accounts.keys().copied().collect();
+        let found = self.storage.log().with_undelivered(&ids).await?;
+        Ok(found.iter().filter_map(|id| accounts.get(id).cloned()).collect())
     }
 }
 

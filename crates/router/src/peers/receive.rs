@@ -3,10 +3,10 @@
 //! Frames of one node are handled one after another, in their order. Work that may wait for the database or for other
 //! nodes runs in tasks of its own.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{Jid, Kind, PresenceType, Stanza, StreamCondition, StreamError};
+use protocol::{Jid, Kind, PresenceType, Stanza};
 use storage::LogId;
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
     deliver::{Addressed, LogPosition, delivery},
     frame::{self, Frame, MessageOutcome},
 };
-use crate::{Account, Flow, Router, Waiting, correspondents, presence};
+use crate::{Account, Flow, Replayer, Router, Waiting, correspondents, presence};
 
 impl Router {
     /// Handles a new or changed session of another node. Must be called within the router's tokio runtime.
@@ -113,8 +113,10 @@ impl Router {
                 rows,
                 generation,
                 outcome,
-            } => self.on_rows_released(node, generation, account, &rows, outcome),
-            Frame::MessagesWaiting { account } => self.on_messages_waiting(account),
+            } => self
+                .replayer
+                .on_rows_released(self, node, generation, account, &rows, outcome),
+            Frame::MessagesWaiting { account } => self.replayer.on_messages_waiting(self, account),
             Frame::ProfileChanged { account } => {
                 if let Some(account) = self.accounts().cached(account) {
                     account.invalidate_profile();
@@ -126,13 +128,13 @@ impl Router {
                     self.accounts().forget(&account.jid);
                 }
             }
-            Frame::AccessChanged { account, id, access } => self.on_access_changed(account, id, access.as_ref()),
+            Frame::AccessChanged { account, id, access } => self.access.on_access_changed(account, id, access.as_ref()),
             Frame::CloseSessions {
                 account,
                 condition,
                 text,
                 is_removed,
-            } => self.on_close_sessions(account, condition, text, is_removed),
+            } => self.access.on_close_sessions(account, condition, text, is_removed),
             Frame::ServiceMessage { service, message } => {
                 self.on_service_message(node, service, bytes.slice_ref(message)).await;
             }
@@ -180,7 +182,7 @@ impl Router {
             return;
         };
         if feature == correspondents::NAME {
-            return self.on_correspondent(accounts, &stanza).await;
+            return self.correspondents.on_correspondent(accounts, &stanza).await;
         }
         let Some(feature) = self.features().named(feature) else {
             return;
@@ -195,25 +197,28 @@ impl Router {
             }
         }
     }
+}
 
+impl Replayer {
     fn on_rows_released(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         node: u64,
         generation: u64,
         account: &str,
         rows: &[i64],
         outcome: MessageOutcome,
     ) {
-        let Some(account) = self.accounts().cached(account) else {
+        let Some(account) = self.accounts.cached(account) else {
             return;
         };
         let rows = rows.iter().copied().map(LogId::from_raw);
         if outcome == MessageOutcome::Acknowledged {
             // If the row was not written yet, the acknowledgement found nothing on the other node. Here it is written
             // after the row.
-            self.storage().log().acknowledge(account.id, rows.clone());
+            self.storage.log().acknowledge(account.id, rows.clone());
             for row in rows.clone() {
-                self.cluster_state().block_if_orphaned(&account, row);
+                self.cluster_state.block_if_orphaned(&account, row);
             }
         }
         if outcome == MessageOutcome::Disconnected {
@@ -237,48 +242,27 @@ impl Router {
             }
         }
         if is_replay_due {
-            self.spawn_replay(account);
+            self.spawn_replay(router, account);
         }
     }
 
     /// Replays the account's log in a task of its own, and tells other nodes to do the same.
-    pub fn spawn_replay(self: &Arc<Self>, account: Arc<Account>) {
-        let router = self.clone();
-        self.cluster_state()
-            .spawn(async move { router.replay_again(&account).await });
+    pub fn spawn_replay(&self, router: &Arc<Router>, account: Arc<Account>) {
+        let router = router.clone();
+        self.cluster_state
+            .spawn(async move { router.replayer.replay_again(&router, &account).await });
     }
 
-    fn on_messages_waiting(self: &Arc<Self>, account: &str) {
-        let Some(session) = self.directory().sessions(account).into_iter().next() else {
+    fn on_messages_waiting(&self, router: &Arc<Router>, account: &str) {
+        let Some(session) = self.directory.sessions(account).into_iter().next() else {
             return;
         };
         session.account.note_waiting_event();
-        let router = self.clone();
-        self.cluster_state().spawn(async move {
+        let router = router.clone();
+        self.cluster_state.spawn(async move {
             let _lock = session.account.delivery_lock().await;
-            router.replay_to_any(&session.account).await;
+            router.replayer.replay_to_any(&router, &session.account).await;
         });
-    }
-
-    fn on_close_sessions(&self, account: &str, condition: &str, text: &str, is_removed: bool) {
-        let Ok(account) = account.parse::<Jid>() else { return };
-        let condition = StreamCondition::ALL
-            .iter()
-            .find(|known| known.as_str() == condition)
-            .copied()
-            .unwrap_or(StreamCondition::UndefinedCondition);
-        let reason = StreamError {
-            text: (!text.is_empty()).then(|| Cow::Owned(text.to_owned())),
-            ..StreamError::new(condition)
-        };
-        // The reason may be a new password, or a device that was logged out.
-        if let Some((host, localpart)) = self.hosts().id(account.domain()).zip(account.local()) {
-            self.storage().accounts().forget_login(host, localpart);
-        }
-        self.close_here(&account, &reason, None);
-        if is_removed {
-            self.accounts().forget(&account);
-        }
     }
 }
 

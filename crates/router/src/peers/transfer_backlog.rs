@@ -111,7 +111,7 @@ impl Router {
         for stanza in others {
             self.reroute(stanza, 0).await;
         }
-        self.replay_again(account).await;
+        self.replayer.replay_again(self, account).await;
     }
 }
 

@@ -127,7 +127,7 @@ impl Router {
         );
         session.restore(&entry, snapshot);
         self.device_hooks.moved_here(&session, rooms);
-        self.note_rooms(&session);
+        self.correspondents.note_rooms(&session);
         // No limit here: the account had this session already.
         if self.directory().insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
@@ -241,7 +241,7 @@ impl Router {
     ) {
         let (rows, others) = inbox::split_rows(waiting);
         if !rows.is_empty() {
-            self.give_back(session, &rows).await;
+            self.replayer.give_back(self, session, &rows).await;
         }
         for stanza in others {
             self.reroute(stanza, hops).await;
@@ -283,7 +283,7 @@ impl Router {
     fn finish_transfer(self: &Arc<Self>, session: &Arc<Session>) {
         session.inbox.release_direct();
         self.transfer_waiting(session, false);
-        self.spawn_replay(session.account.clone());
+        self.replayer.spawn_replay(self, session.account.clone());
     }
 
     /// Completes the transfers whose old nodes are gone.

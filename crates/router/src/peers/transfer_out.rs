@@ -111,7 +111,7 @@ impl Router {
     /// Answers a node whose client wants to resume a stream that may be here.
     pub(super) async fn answer_take_session(self: &Arc<Self>, node: u64, request: Bytes) -> Bytes {
         let unknown = || frame::encode(&TransferReply::Unknown);
-        let Some(streams) = self.streams().filter(|_| self.is_active()) else {
+        let Some(streams) = self.streams().filter(|_| self.cluster_state.is_active()) else {
             return unknown();
         };
         let _answer = Arc::clone(&self.cluster_state().outgoing_transfers.pending_answers);

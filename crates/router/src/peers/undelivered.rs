@@ -53,7 +53,7 @@ impl Router {
             }
         }
         for account in freed.into_values() {
-            self.spawn_replay(account);
+            self.replayer.spawn_replay(self, account);
         }
         self.return_service_messages(node, of_services).await;
         for (stanza, hops) in others {

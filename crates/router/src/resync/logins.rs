@@ -1,13 +1,13 @@
 //! Ends sessions whose login the database no longer backs, and evicts deleted accounts from the cache.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use protocol::{Jid, StreamCondition, StreamError};
 use storage::{AccountAccess, AccountId, Changed, Storage, StorageError};
 
 use super::{Holder, Stale};
-use crate::{Account, Context, Directory, Router, Session, database_timeout::within_timeout, peers::frame::Frame};
+use crate::{
+    AccessControl, Account, Context, Directory, Session, database_timeout::within_timeout, peers::frame::Frame,
+};
 
 /// Flag of a session that a resync has closed.
 pub(crate) const REVOKED: &str = "revoked";
@@ -64,13 +64,13 @@ impl Holder for Logins {
     }
 }
 
-impl Router {
+impl AccessControl {
     /// Makes a committed [revocation](storage::RevocationEvent) take effect at once, instead of at the next poll of the
     /// journal. The notification carries the account's state, for nodes that cannot reach the database. The local session
     /// whose generation is `spared` is left to the next poll, so that it can receive its answer.
-    pub async fn access_changed(self: &Arc<Self>, account: &Jid, id: AccountId, spared: Option<u64>) {
+    pub async fn access_changed(&self, account: &Jid, id: AccountId, spared: Option<u64>) {
         self.accounts.reload_profile(account.as_str());
-        let access = match within_timeout(self.storage().accounts().access(&[id])).await {
+        let access = match within_timeout(self.storage.accounts().access(&[id])).await {
             Ok(mut stored) => stored.remove(&id),
             Err(error) => {
                 tracing::warn!(target: "router", %error, "could not read a revocation; closing all of the account's sessions");
@@ -79,7 +79,7 @@ impl Router {
             }
         };
 
-        self.cluster_state().send_all(&Frame::AccessChanged {
+        self.cluster_state.send_all(&Frame::AccessChanged {
             account: account.as_str(),
             id,
             access: access.as_ref().map(AccountAccess::abridged),
@@ -89,19 +89,19 @@ impl Router {
 
     pub(crate) fn on_access_changed(&self, account: &str, id: AccountId, access: Option<&AccountAccess>) {
         let Ok(account) = account.parse::<Jid>() else { return };
-        if let Some((host, localpart)) = self.hosts().id(account.domain()).zip(account.local()) {
-            self.storage().accounts().forget_login(host, localpart);
+        if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
+            self.storage.accounts().forget_login(host, localpart);
         }
         self.close_revoked(&account, id, access, None);
     }
 
     fn close_revoked(&self, account: &Jid, id: AccountId, access: Option<&AccountAccess>, spared: Option<u64>) {
-        if let Some(cached) = self.accounts().cached(account.as_str())
+        if let Some(cached) = self.accounts.cached(account.as_str())
             && cached.id == id
         {
             close_unbound(&cached, access);
         }
-        for session in self.directory().sessions(account.as_str()) {
+        for session in self.directory.sessions(account.as_str()) {
             // A login can overtake the notification.
             let is_newer = access.is_some_and(|access| session.credentials_version() > access.credentials_version);
             if session.account.id != id || is_newer || Some(session.generation) == spared {

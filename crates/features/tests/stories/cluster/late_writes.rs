@@ -13,8 +13,8 @@ use crate::cluster::offline::{ids, numbered, romeo_and_juliet, without_archive};
 async fn an_expelled_node_sends_nothing_from_the_log_until_it_rejoins() {
     let (cluster, mut juliet) = acknowledged_and_written_late().await;
     cluster.expel(2).await;
-    let harness = &cluster.harness(2).router;
-    harness.replay_to_any(&juliet.session.account).await;
+    let router = &cluster.harness(2).router;
+    router.replayer().replay_to_any(router, &juliet.session.account).await;
     assert_eq!(ids(&mut juliet), [""; 0]);
     cluster.heal(2, 1);
     cluster.join(2).await;
@@ -115,7 +115,12 @@ async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats
 
     // Node 1 answers requests again, but the acknowledgement is still queued.
     cluster.heal(2, 1);
-    cluster.harness(2).router.replay_to_any(&juliet.session.account).await;
+    cluster
+        .harness(2)
+        .router
+        .replayer()
+        .replay_to_any(&cluster.harness(2).router, &juliet.session.account)
+        .await;
     assert_eq!(ids(&mut juliet), [""; 0]);
 }
 

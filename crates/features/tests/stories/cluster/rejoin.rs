@@ -161,7 +161,12 @@ async fn stored_messages_do_not_overtake_those_in_transit() {
     harness.on_remote_session(SessionEntry::clone(&entry));
     romeo.sends(&numbered(3)).await;
     harness.storage().log().flush().await.unwrap();
-    cluster.harness(2).router.replay_to_any(&juliet.session.account).await;
+    cluster
+        .harness(2)
+        .router
+        .replayer()
+        .replay_to_any(&cluster.harness(2).router, &juliet.session.account)
+        .await;
     assert_eq!(ids(&mut juliet), [""; 0]);
     cluster.heal(1, 2);
     cluster.settle().await;

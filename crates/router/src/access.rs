@@ -1,0 +1,213 @@
+//! Validates logins when a session is bound or resumed, and closes sessions whose access has ended.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
+use storage::{Changed, SessionData, SessionStart, Storage, StorageError, within_login_timeout};
+use tokio::time::timeout;
+
+use crate::{
+    Account, Accounts, ClientInfo, ClusterState, Core, Directory, Forwarder, Hosts, Resync, Session, SessionTable,
+    database_timeout::within_timeout, peers::frame::Frame, resync, unavailable,
+};
+
+/// Time for all nodes to write their messages. After it, the state of the archive needs a query of its own.
+const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Ensures that every session is backed by a valid login.
+pub struct AccessControl {
+    pub(crate) storage: Storage,
+    pub(crate) hosts: Arc<Hosts>,
+    pub(crate) accounts: Arc<Accounts>,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    resync: Arc<Resync>,
+    forwarder: Arc<Forwarder>,
+}
+
+impl AccessControl {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            resync: core.resync.clone(),
+            forwarder: core.forwarder.clone(),
+        }
+    }
+
+    /// Refuses a session whose login is no longer valid.
+    pub(crate) async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
+        match self.is_login_valid(session, &session.client).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(outdated_login()),
+            Err(error) => Err(unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Like [`Self::check_login`]. The same query reads what the session needs; `None` for a guest, and during an
+    /// outage of the database.
+    pub(crate) async fn start_session(&self, session: &Session) -> Result<Option<SessionData>, StanzaError> {
+        let account = &session.account;
+        if account.is_anonymous {
+            return Ok(None);
+        }
+        let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login)?;
+        let (accounts, waiting_events) = (self.storage.accounts(), account.waiting_events());
+        // Without another session, nobody adds a message to the archive that this one would not get.
+        let with_archive = session.client.is_bind2
+            && self.session_table.is_only_session(session)
+            && matches!(
+                timeout(COMPLETE_LOG_TIMEOUT, self.forwarder.complete_log()).await,
+                Ok(Ok(()))
+            );
+        let start = accounts.start_session(
+            host,
+            account.jid.as_str(),
+            account.id,
+            session.credentials_version(),
+            with_archive,
+        );
+        match within_login_timeout(start).await {
+            Ok(SessionStart::Valid(data)) => {
+                self.check_device(session, data.revocations_version).await?;
+                resync::close_predecessors(&self.directory, account);
+                session.set_start(&data, waiting_events);
+                if account
+                    .loaded()
+                    .is_some_and(|profile| profile.contacts().version() < data.roster_version)
+                {
+                    account.invalidate_profile();
+                }
+                Ok(Some(data))
+            }
+            Ok(SessionStart::WithoutDatabase { revocations_version }) => {
+                self.check_device(session, revocations_version).await?;
+                self.resync.request(Changed::Access(account.id));
+                Ok(None)
+            }
+            Ok(SessionStart::Refused) => Err(outdated_login()),
+            Err(error) => Err(unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Refuses a session whose device was logged out after it authenticated. Usually this needs no query.
+    async fn check_device(&self, session: &Session, revocations_version: i64) -> Result<(), StanzaError> {
+        if revocations_version <= session.client.revocations_version {
+            return Ok(());
+        }
+        match self.is_device_valid(session).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(outdated_login()),
+            Err(error) => Err(unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Whether the login that binds or resumes a session is still valid: the host is served, the account exists, is not
+    /// locked and has the same password, and the device was not logged out.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn is_login_valid(&self, session: &Session, client: &ClientInfo) -> Result<bool, StorageError> {
+        let account = &session.account;
+        if account.is_anonymous {
+            return Ok(true);
+        }
+        let Some((host, local)) = self.hosts.id(account.jid.domain()).zip(account.jid.local()) else {
+            return Ok(false);
+        };
+
+        let accounts = self.storage.accounts();
+        let login = accounts.valid_login(host, local, account.id, client.credentials_version);
+        let Some(login) = within_login_timeout(login).await? else {
+            return Ok(false);
+        };
+        Ok(login.revocations_version <= client.revocations_version || self.is_device_valid(session).await?)
+    }
+
+    async fn is_device_valid(&self, session: &Session) -> Result<bool, StorageError> {
+        let id = session.account.id;
+        let stored = within_login_timeout(self.storage.accounts().access(&[id])).await?;
+        Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
+    }
+
+    /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. For a bare JID also the streams that
+    /// have no resource yet. Keeps the local session whose generation is `spared`. Returns the number of sessions
+    /// closed on this node.
+    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
+        self.send_close(account, reason, false);
+        self.close_here(account, reason, spared)
+    }
+
+    pub(crate) fn close_here(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
+        if account.is_bare()
+            && let Some(account) = self.accounts.cached(account.as_str())
+        {
+            account.close_unbound(i64::MAX);
+        }
+        let sessions = self.directory.sessions(account.bare_str());
+        let meant = sessions.iter().filter(|session| {
+            let is_meant = account.is_bare() || session.jid == *account;
+            is_meant && Some(session.generation) != spared
+        });
+        meant.map(|session| session.close(reason.clone())).count()
+    }
+
+    pub(crate) fn send_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
+        self.cluster_state.send_all(&Frame::CloseSessions {
+            account: account.as_str(),
+            condition: reason.condition.as_str(),
+            text: reason.text.as_deref().unwrap_or_default(),
+            is_removed,
+        });
+    }
+
+    pub(crate) fn on_close_sessions(&self, account: &str, condition: &str, text: &str, is_removed: bool) {
+        let Ok(account) = account.parse::<Jid>() else { return };
+        let condition = StreamCondition::ALL
+            .iter()
+            .find(|known| known.as_str() == condition)
+            .copied()
+            .unwrap_or(StreamCondition::UndefinedCondition);
+        let reason = StreamError {
+            text: (!text.is_empty()).then(|| Cow::Owned(text.to_owned())),
+            ..StreamError::new(condition)
+        };
+        // The reason may be a new password, or a device that was logged out.
+        if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
+            self.storage.accounts().forget_login(host, localpart);
+        }
+        self.close_here(&account, &reason, None);
+        if is_removed {
+            self.accounts.forget(&account);
+        }
+    }
+
+    /// The account that a program wants to act for.
+    ///
+    /// # Errors
+    /// `item-not-found` if there is no such account, `forbidden` if it is locked.
+    pub async fn account_to_act_for(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
+        let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("there is no account {jid}"));
+        let (local, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(missing)?;
+        let found = within_timeout(self.storage.accounts().find(host, local)).await;
+        let found = found.map_err(|error| unavailable("looking up an account", &error))?;
+        let found = found.ok_or_else(missing)?;
+        if found.is_locked(self.storage.now()) || found.link.left_at.is_some() {
+            let text = format!("the account {jid} is locked");
+            return Err(StanzaError::with_text(Condition::Forbidden, text));
+        }
+        Ok(self.accounts.get_or_insert(found.id, jid))
+    }
+}
+
+fn outdated_login() -> StanzaError {
+    StanzaError::with_text(
+        Condition::NotAuthorized,
+        "the account has changed since the login; log in again",
+    )
+}
