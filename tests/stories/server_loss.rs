@@ -175,7 +175,7 @@ async fn a_stopping_server_waits_for_a_stream_that_is_being_transferred() {
     let servers = ServerCluster::open(2).await;
     let [mut juliet, mut romeo, _nurse] = three_users(&servers, 2, 2).await;
     let slow: Arc<dyn Streams> = Arc::new(Slow(servers.server(1).clients.clone()));
-    servers.server(1).router.set_streams(Arc::downgrade(&slow));
+    servers.server(1).router.transfers().set_streams(Arc::downgrade(&slow));
     let stopping = async {
         servers.server(1).stop().await;
         servers.cluster().kill(1).await;
@@ -230,7 +230,7 @@ async fn contacts_see_the_end_of_a_session_when_the_new_server_dies_during_the_t
 
 /// True while the cluster decides whether the session moves to the new server.
 fn is_transferring(server: &Server, jid: &Jid) -> bool {
-    server.router.is_transferring(jid)
+    server.router.transfers().is_transferring(jid)
 }
 
 async fn next_presence(user: &mut SmClient) -> Element {

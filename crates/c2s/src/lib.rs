@@ -114,7 +114,7 @@ impl Server {
             stopping: CancellationToken::new(),
             is_handing_over: AtomicBool::new(false),
         });
-        server.router.set_streams(server.myself.clone());
+        server.router.transfers().set_streams(server.myself.clone());
         server
     }
 

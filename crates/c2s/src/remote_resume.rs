@@ -84,7 +84,8 @@ pub(crate) async fn take_over(
     let taking_over = streams.spawn(async move {
         let (session, state) = server
             .router
-            .take_over_session(&account, client, request.into())
+            .transfers()
+            .take_over_session(&server.router, &account, client, request.into())
             .await?;
         unpack(&server, session, &state, &id).await
     });

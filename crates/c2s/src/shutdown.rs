@@ -43,7 +43,7 @@ impl Server {
         let _ = timeout_at(deadline, self.router.hibernation().send_sleepers_away()).await;
         // Stanzas for the moved sessions may still be on their way.
         let transfers_deadline = deadline.min(Instant::now() + TRANSFERS_TIMEOUT);
-        while self.router.has_pending_transfers() && Instant::now() < transfers_deadline {
+        while self.router.transfers().has_pending_transfers() && Instant::now() < transfers_deadline {
             sleep(BATCH_INTERVAL).await;
         }
         self.router.session_table().close_all(&shutting_down());

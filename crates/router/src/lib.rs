@@ -118,6 +118,7 @@ use std::sync::Arc;
 use carbons::Carbons;
 use correspondents::CorrespondentLog;
 use deliver::MessageDelivery;
+use peers::Inbound;
 use pending_requests::PendingRequests;
 use protocol::Jid;
 use stage::Pipeline;
@@ -158,7 +159,7 @@ pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, AskError, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
     Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
-    TransferError, TransferredSession, WorkGuard,
+    TransferError, TransferredSession, Transfers, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
@@ -235,6 +236,8 @@ pub struct Router {
     correspondents: Arc<CorrespondentLog>,
     replayer: Arc<Replayer>,
     delivery: Arc<MessageDelivery>,
+    transfers: Arc<Transfers>,
+    inbound: Arc<Inbound>,
     trace_search: Arc<TraceSearch>,
     features: Arc<Features>,
     pipeline: Pipeline,
@@ -278,6 +281,22 @@ impl Router {
             &carbons,
             &replayer,
         ));
+        let transfers = Arc::new(Transfers::new(
+            &core,
+            &correspondents,
+            &replayer,
+            &features,
+            &extensions.device_hooks,
+        ));
+        let inbound = Arc::new(Inbound::new(
+            &core,
+            &admission,
+            &correspondents,
+            &replayer,
+            &features,
+            &extensions.device_hooks,
+            &transfers,
+        ));
 
         core.services.connect(Arc::new(trace::NodeRequests));
         Arc::new(Self {
@@ -302,6 +321,8 @@ impl Router {
             correspondents,
             replayer,
             delivery,
+            transfers,
+            inbound,
             trace_search,
             blocklist: extensions.blocklist,
             abuse_control: extensions.abuse_control,
@@ -416,6 +437,12 @@ impl Router {
     #[must_use]
     pub fn replayer(&self) -> &Replayer {
         &self.replayer
+    }
+
+    /// Moves sessions between nodes.
+    #[must_use]
+    pub fn transfers(&self) -> &Transfers {
+        &self.transfers
     }
 
     /// The handle that features and services get.

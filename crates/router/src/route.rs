@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-use crate::{Flow, Point, Router, Session, panics::catch_panic, pending_acks::StanzaNumber, unavailable};
+use crate::{
+    Flow, Point, Router, Session, Waiting, inbox, panics::catch_panic, peers::frame::HOPS_MAX,
+    pending_acks::StanzaNumber, unavailable,
+};
 
 impl Router {
     /// Handles a stanza from a local client: see [`Router::accept`].
@@ -139,5 +142,27 @@ impl Router {
         let mut flow = Flow::new(answer, None);
         flow.is_bounce = true;
         self.route_flow(flow).await;
+    }
+
+    /// Finds other sessions for the stanzas and rows of a session that has ended.
+    pub(crate) async fn reroute_waiting(
+        self: &Arc<Self>,
+        session: &Session,
+        waiting: impl IntoIterator<Item = Waiting>,
+        hops: u8,
+    ) {
+        let (rows, others) = inbox::split_rows(waiting);
+        if !rows.is_empty() {
+            self.replayer.give_back(self, session, &rows).await;
+        }
+        for stanza in others {
+            self.reroute(stanza, hops).await;
+        }
+    }
+
+    /// Routes a stanza again whose session has gone.
+    pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
+        monitoring::CLUSTER_STANZAS_REROUTED.increment();
+        self.route_after(stanza, hops.min(HOPS_MAX)).await;
     }
 }

@@ -239,7 +239,7 @@ impl Hibernator {
         let turn = usize::try_from(session.generation).unwrap_or(0);
         let node = turn.checked_rem(nodes.len()).map(|place| nodes[place]);
         match node.filter(|_| router.is_active()).zip(Record::encode(session)) {
-            Some((node, record)) => router.offer_session(node, session, record).await,
+            Some((node, record)) => router.transfers().offer_session(router, node, session, record).await,
             None => false,
         }
     }
@@ -254,7 +254,11 @@ impl Hibernator {
         if account.profile(&self.storage).await.is_err() {
             return false;
         }
-        let Ok((session, _)) = router.install_transferred(&account, record.client(), transferred).await else {
+        let Ok((session, _)) = router
+            .transfers()
+            .install_transferred(router, &account, record.client(), transferred)
+            .await
+        else {
             return false;
         };
         let now = SystemClock.now_micros();

@@ -18,11 +18,9 @@ use storage::{LogId, Storage};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{
-    Peers, RemoteSessions, Standalone, Streams,
+    Peers, RemoteSessions, Standalone,
     frame::{self, Frame, MessageOutcome},
     late_acks::Acknowledged,
-    transfer_in::IncomingTransfers,
-    transfer_out::OutgoingTransfers,
 };
 use crate::Account;
 
@@ -45,12 +43,6 @@ pub struct ClusterState {
     resync_fences: AtomicUsize,
     /// Sessions on other nodes.
     pub(crate) remote_sessions: RemoteSessions,
-    /// Sessions that move from this node to another.
-    pub(crate) outgoing_transfers: OutgoingTransfers,
-    /// Sessions that have moved here, while the old node still forwards stanzas.
-    pub(crate) incoming_transfers: IncomingTransfers,
-    /// Streams of this node's clients.
-    pub(super) streams: Mutex<Option<std::sync::Weak<dyn Streams>>>,
     pub(super) storage: Storage,
     /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
     after_commit: Mutex<Vec<DelayedFrame>>,
@@ -85,9 +77,6 @@ impl ClusterState {
             on_replaced: Notify::new(),
             resync_fences: AtomicUsize::new(0),
             remote_sessions: RemoteSessions::default(),
-            outgoing_transfers: OutgoingTransfers::default(),
-            incoming_transfers: IncomingTransfers::default(),
-            streams: Mutex::default(),
             storage,
             after_commit: Mutex::default(),
             premature: Mutex::default(),

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
-use super::frame::{self, HOPS_MAX, MessageOutcome, Target};
+use super::{
+    Inbound,
+    frame::{self, MessageOutcome, Target},
+};
 use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
 
 /// Row of a stanza, and the row that must be delivered before it.
@@ -31,11 +34,12 @@ impl<'a> Addressed<'a> {
     }
 }
 
-impl Router {
+impl Inbound {
     /// Delivers a stanza to sessions of one account. If none of them takes it, its row is given back, and a stanza
     /// without a row is routed again.
     pub(super) async fn deliver(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         node: u64,
         to: &Addressed<'_>,
         position: LogPosition,
@@ -46,16 +50,16 @@ impl Router {
         for (target, is_copy) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
-            let Some(session) = self.session_of(target.generation, &jid) else {
+            let Some(session) = self.transfers.session_of(target.generation, &jid) else {
                 if position.row.is_some() {
-                    self.device_hooks.recipient_gone(self, &jid, stanza);
+                    self.device_hooks.recipient_gone(router, &jid, stanza);
                 }
                 continue;
             };
             let decision = position
                 .row
                 .is_none()
-                .then(|| self.admission.admit_or_leave(self, &session, stanza));
+                .then(|| self.admission.admit_or_leave(router, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
@@ -70,10 +74,10 @@ impl Router {
                 stanza.clone()
             };
             let trace = is_copy.then(|| self.tracer.trace_of(stanza));
-            if self.deliver_to(node, &session, position, own, trace) {
+            if self.deliver_to(router, node, &session, position, own, trace) {
                 taken_by = Some(session);
             } else if position.row.is_some() {
-                self.device_hooks.recipient_gone(self, &session.jid, stanza);
+                self.device_hooks.recipient_gone(router, &session.jid, stanza);
             }
         }
         match (taken_by, position.row, account) {
@@ -84,9 +88,9 @@ impl Router {
             }
             (None, Some(row), Some(account)) => self.forwarder.return_row(node, 0, &account, row),
             (None, None, _) if !to.to.is_empty() => match refusal {
-                Some(FilterResult::Refuse(error)) => self.spawn_bounce(stanza, &error),
+                Some(FilterResult::Refuse(error)) => self.spawn_bounce(router, stanza, &error),
                 Some(_) => {}
-                None => self.reroute(stanza.clone(), hops.saturating_add(1)).await,
+                None => router.reroute(stanza.clone(), hops.saturating_add(1)).await,
             },
             _ => {}
         }
@@ -94,7 +98,8 @@ impl Router {
 
     /// Queues a stanza for one session. Returns false if the session has ended.
     fn deliver_to(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         node: u64,
         session: &Arc<Session>,
         position: LogPosition,
@@ -103,16 +108,16 @@ impl Router {
     ) -> bool {
         let in_flight = session.account.in_flight();
         if let Some(row) = position.row {
-            self.storage().log().observe(row);
+            self.storage.log().observe(row);
             in_flight.arrive(row, session.generation, node);
         }
         let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
         let delivery = self.admission.mark_stranger(session, delivery);
         let put = |delivery| {
             self.replayer
-                .push_behind(self, node, session, position.behind, delivery)
+                .push_behind(router, node, session, position.behind, delivery)
         };
-        let is_taken = self.queue_watched(session, delivery, put).is_ok();
+        let is_taken = router.queue_watched(session, delivery, put).is_ok();
         if let Some(row) = position.row.filter(|_| !is_taken) {
             in_flight.give_back(row, session.generation);
         }
@@ -121,64 +126,59 @@ impl Router {
 
     /// Delivers copies of a message that another client has sent, or that waits for another client. They are in no log,
     /// and nobody else needs them.
-    pub(super) fn deliver_carbons(self: &Arc<Self>, node: u64, to: &[Target<'_>], copy: &[u8]) {
+    pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], copy: &[u8]) {
         let Some(copy) = frame::stanza(node, copy) else { return };
         let row = waiting_row(&copy);
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
-            if let Some(session) = self.session_of(target.generation, &jid)
+            if let Some(session) = self.transfers.session_of(target.generation, &jid)
                 && self.admission.admit(&session, &copy).is_continue()
             {
                 session.note_archive_read(row);
                 let delivery = Delivery::new(copy.clone().to(jid));
-                let _ = self.queue_watched(&session, delivery, |delivery| session.inbox.push_remote(delivery));
+                let _ = router.queue_watched(&session, delivery, |delivery| session.inbox.push_remote(delivery));
             }
         }
     }
 
     /// Handles a request of a stranger, who has to know the session's full JID: see `iq`.
-    pub(super) async fn on_stranger_request(self: &Arc<Self>, node: u64, to: &Target<'_>, hops: u8, request: &[u8]) {
+    pub(super) async fn on_stranger_request(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &Target<'_>,
+        hops: u8,
+        request: &[u8],
+    ) {
         let Some(request) = frame::stanza(node, request) else {
             return;
         };
         let full = to.jid.parse::<Jid>().ok();
-        let Some(session) = full.and_then(|full| self.session_of(to.generation, &full)) else {
-            return self.reroute(request, hops.saturating_add(1)).await;
+        let Some(session) = full.and_then(|full| self.transfers.session_of(to.generation, &full)) else {
+            return router.reroute(request, hops.saturating_add(1)).await;
         };
         if !session.is_known_to_sender(&request) {
-            return self.spawn_bounce(&request, &Condition::ServiceUnavailable.into());
+            return self.spawn_bounce(router, &request, &Condition::ServiceUnavailable.into());
         }
         if let FilterResult::Refuse(error) = self.admission.admit(&session, &request) {
-            return self.spawn_bounce(&request, &error);
+            return self.spawn_bounce(router, &request, &error);
         }
         let put = |delivery| session.inbox.push_remote(delivery);
-        if let Err(refused) = self.queue_watched(&session, Delivery::new(request), put) {
-            self.reroute(*refused.into_delivery().stanza, hops.saturating_add(1))
+        if let Err(refused) = router.queue_watched(&session, Delivery::new(request), put) {
+            router
+                .reroute(*refused.into_delivery().stanza, hops.saturating_add(1))
                 .await;
         }
     }
 
     /// Answers a stanza with an error. The next frame does not wait for that.
-    fn spawn_bounce(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+    fn spawn_bounce(&self, router: &Arc<Router>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_refusal(stanza, error);
         if let Some(answer) = stanza.bounce(error) {
-            let router = self.clone();
-            self.cluster_state()
+            let router = router.clone();
+            self.cluster_state
                 .spawn(async move { router.route_bounce(answer).await });
         }
-    }
-
-    /// Session with this generation. Also finds one that has moved, while stanzas for it still arrive.
-    pub(super) fn session_of(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
-        let here = self.directory().find(full);
-        here.filter(|session| session.generation == generation)
-            .or_else(|| self.cluster_state().outgoing_transfers.session(full, generation))
-    }
-
-    /// Routes a stanza again whose session has gone.
-    pub(super) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
-        monitoring::CLUSTER_STANZAS_REROUTED.increment();
-        self.route_after(stanza, hops.min(HOPS_MAX)).await;
     }
 }
 

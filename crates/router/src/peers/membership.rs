@@ -96,9 +96,9 @@ impl Router {
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Services get their messages back before they learn of the loss, so that they can keep their order.
         let (of_services, undelivered) = undelivered.into_iter().partition(|frame| is_of_service(node, frame));
-        self.reroute_undelivered(node, of_services).await;
+        self.inbound.reroute_undelivered(self, node, of_services).await;
         self.on_sessions_lost(lost, |other| other == node).await;
-        self.reroute_undelivered(node, undelivered).await;
+        self.inbound.reroute_undelivered(self, node, undelivered).await;
     }
 
     /// Handles the loss of sessions on other nodes, and of the nodes for which `is_gone` is true. Informs the features
@@ -109,8 +109,8 @@ impl Router {
         is_gone: impl Fn(u64) -> bool + Copy,
     ) {
         self.device_hooks.sessions_lost(self, &lost);
-        self.on_transfer_targets_gone(&lost, is_gone);
-        self.on_transfer_sources_gone(is_gone);
+        self.transfers.on_transfer_targets_gone(self, &lost, is_gone);
+        self.transfers.on_transfer_sources_gone(self, is_gone);
         if !lost.is_empty() {
             let cx = self.context();
             for feature in self.features().iter() {
@@ -122,7 +122,7 @@ impl Router {
             .announce_released(self.forwarder.release_rows_of_nodes(is_gone));
         waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
         self.replayer.spawn_replays(self, waiting);
-        self.notify_services().await;
+        self.inbound.notify_services(self).await;
         self.device_hooks.nodes_changed();
     }
 
@@ -142,8 +142,8 @@ impl Router {
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         let joined = self.cluster_state().replace(peers);
         let waiting = self.forwarder.announce_released(released);
-        self.on_transfer_targets_gone(&[], |_| true);
-        self.on_transfer_sources_gone(|_| true);
+        self.transfers.on_transfer_targets_gone(self, &[], |_| true);
+        self.transfers.on_transfer_sources_gone(self, |_| true);
         if let Some(_fence) = fence {
             self.resync_after_rejoin(joined).await;
         }
@@ -166,9 +166,9 @@ impl Router {
             })
             .await;
         for (node, frames) in undelivered {
-            self.reroute_undelivered(node, frames).await;
+            self.inbound.reroute_undelivered(self, node, frames).await;
         }
-        self.notify_services().await;
+        self.inbound.notify_services(self).await;
         self.replayer.spawn_replays(self, waiting);
         self.device_hooks.nodes_changed();
         // In a task of its own, because the database may be slow.

@@ -20,7 +20,7 @@
 //! | topic | file |
 //! |---|---|
 //! | what the router needs from the cluster; a server without a cluster | this one |
-//! | shared state: peers, remote sessions, transfers | `cluster_state` |
+//! | shared state: peers, remote sessions | `cluster_state` |
 //! | sessions on other nodes | `entry`, `remote_sessions` |
 //! | frames and requests between nodes | `frame` |
 //! | stanzas for sessions on other nodes | `forwarder` |
@@ -74,9 +74,12 @@ pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
 pub use forwarder::Forwarder;
 pub use lock_message::{LockError, LogCursor};
+pub(crate) use receive::Inbound;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;
-pub use transfer::{DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession};
+pub use transfer::{
+    DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession, Transfers,
+};
 
 /// Services of the cluster that the router needs. A value belongs to one membership of this process: after joining
 /// again the node has another ID.

@@ -7,14 +7,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{Jid, Kind, PresenceType, Stanza};
-use storage::LogId;
+use storage::{LogId, Storage};
 
 use super::{
     SessionEntry,
     deliver::{Addressed, LogPosition, delivery},
     frame::{self, Frame, MessageOutcome},
 };
-use crate::{Account, Flow, Replayer, Router, Waiting, correspondents, presence};
+use crate::{
+    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Directory, Features, Flow, Forwarder, Replayer,
+    Router, Services, Tracer, Transfers, Waiting,
+    correspondents::{self, CorrespondentLog},
+    presence,
+};
 
 impl Router {
     /// Handles a new or changed session of another node. Must be called within the router's tokio runtime.
@@ -23,35 +28,13 @@ impl Router {
         let before = if node == self.cluster_state().me() {
             self.cluster_state().remote_sessions.remove_predecessor(&entry.jid)
         } else {
-            self.add_remote_session(entry)
+            self.inbound.add_remote_session(entry)
         };
         if let Some(before) = before
             && before.node != node
         {
             self.forwarder.send_flushed(&before);
         }
-    }
-
-    /// Adds or updates a session of another node. This node may have left messages in the log because it did not see
-    /// the session yet. Then the session's node is told to replay them.
-    fn add_remote_session(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
-        let node = entry.node;
-        let account = entry
-            .priority
-            .and_then(|_| self.accounts().cached(entry.jid.bare_str()));
-        let predecessor = self.directory().find(&entry.jid);
-        let before = self.cluster_state().remote_sessions.put(entry);
-        if let Some(session) = predecessor {
-            self.cluster_state().outgoing_transfers.on_published(&session, node);
-        }
-        if let (None, Some(account)) = (&before, account)
-            && account.last_waiting().is_some()
-        {
-            let account = account.jid.as_str();
-            self.cluster_state()
-                .send_after_commit(node, &Frame::MessagesWaiting { account });
-        }
-        before
     }
 
     /// Handles the end of a session on another node. That node has notified its contacts already.
@@ -79,10 +62,10 @@ impl Router {
                 };
                 if let Some(stanza) = frame::stanza(node, stanza) {
                     let to = Addressed { to, carbons };
-                    self.deliver(node, &to, position, hops, &stanza).await;
+                    self.inbound.deliver(self, node, &to, position, hops, &stanza).await;
                 }
             }
-            Frame::Carbons { to, stanza } => self.deliver_carbons(node, &to, stanza),
+            Frame::Carbons { to, stanza } => self.inbound.deliver_carbons(self, node, &to, stanza),
             Frame::Transferred {
                 to,
                 log_id,
@@ -90,24 +73,30 @@ impl Router {
                 stanza,
             } => {
                 if let Some(waiting) = parse_transferred(node, log_id.map(LogId::from_raw), stanza) {
-                    self.on_transferred(node, &to, waiting, is_held).await;
+                    self.transfers.on_transferred(self, node, &to, waiting, is_held).await;
                 }
             }
-            Frame::TransferComplete { to } => self.on_transfer_complete(node, &to),
-            Frame::SessionMoved { generation, entry } => self.on_session_moved(node, generation, entry),
-            Frame::Flushed { jid, generation } => self.on_flushed(node, jid, generation),
-            Frame::Presence { to, stanza } => self.on_presence(node, &to, stanza).await,
+            Frame::TransferComplete { to } => self.transfers.on_transfer_complete(self, node, &to),
+            Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
+            Frame::Flushed { jid, generation } => self.transfers.on_flushed(self, node, jid, generation),
+            Frame::Presence { to, stanza } => self.inbound.on_presence(self, node, &to, stanza).await,
             Frame::Answer { stanza } => {
                 if let Some(stanza) = frame::stanza(node, stanza) {
                     self.on_answer(&stanza);
                 }
             }
-            Frame::StrangerRequest { to, hops, stanza } => self.on_stranger_request(node, &to, hops, stanza).await,
+            Frame::StrangerRequest { to, hops, stanza } => {
+                self.inbound.on_stranger_request(self, node, &to, hops, stanza).await;
+            }
             Frame::FeatureMessage {
                 feature,
                 accounts,
                 stanza,
-            } => self.on_feature_message(node, feature, &accounts, stanza).await,
+            } => {
+                self.inbound
+                    .on_feature_message(self, node, feature, &accounts, stanza)
+                    .await;
+            }
             Frame::RowsReleased {
                 account,
                 rows,
@@ -136,13 +125,80 @@ impl Router {
                 is_removed,
             } => self.access.on_close_sessions(account, condition, text, is_removed),
             Frame::ServiceMessage { service, message } => {
-                self.on_service_message(node, service, bytes.slice_ref(message)).await;
+                self.inbound
+                    .on_service_message(self, node, service, bytes.slice_ref(message))
+                    .await;
             }
         }
     }
+}
+
+/// Hands what other nodes send, or return as undeliverable, to local sessions, features and services.
+pub(crate) struct Inbound {
+    pub(super) storage: Storage,
+    pub(super) services: Arc<Services>,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    pub(super) cluster_state: Arc<ClusterState>,
+    pub(super) forwarder: Arc<Forwarder>,
+    pub(super) tracer: Arc<Tracer>,
+    pub(super) admission: Arc<Admission>,
+    correspondents: Arc<CorrespondentLog>,
+    pub(super) replayer: Arc<Replayer>,
+    features: Arc<Features>,
+    pub(super) device_hooks: Arc<dyn DeviceHooks>,
+    pub(super) transfers: Arc<Transfers>,
+}
+
+impl Inbound {
+    pub(crate) fn new(
+        core: &Core,
+        admission: &Arc<Admission>,
+        correspondents: &Arc<CorrespondentLog>,
+        replayer: &Arc<Replayer>,
+        features: &Arc<Features>,
+        device_hooks: &Arc<dyn DeviceHooks>,
+        transfers: &Arc<Transfers>,
+    ) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            services: core.services.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            forwarder: core.forwarder.clone(),
+            tracer: core.tracer.clone(),
+            admission: admission.clone(),
+            correspondents: correspondents.clone(),
+            replayer: replayer.clone(),
+            features: features.clone(),
+            device_hooks: device_hooks.clone(),
+            transfers: transfers.clone(),
+        }
+    }
+
+    /// Adds or updates a session of another node. This node may have left messages in the log because it did not see
+    /// the session yet. Then the session's node is told to replay them.
+    fn add_remote_session(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
+        let node = entry.node;
+        let account = entry.priority.and_then(|_| self.accounts.cached(entry.jid.bare_str()));
+        let predecessor = self.directory.find(&entry.jid);
+        let before = self.cluster_state.remote_sessions.put(entry);
+        if let Some(session) = predecessor {
+            self.transfers.outgoing.on_published(&session, node);
+        }
+        if let (None, Some(account)) = (&before, account)
+            && account.last_waiting().is_some()
+        {
+            let account = account.jid.as_str();
+            self.cluster_state
+                .send_after_commit(node, &Frame::MessagesWaiting { account });
+        }
+        before
+    }
 
     /// Delivers presence to those of these addresses that have sessions here.
-    async fn on_presence(self: &Arc<Self>, node: u64, to: &[&str], presence: &[u8]) {
+    async fn on_presence(&self, router: &Arc<Router>, node: u64, to: &[&str], presence: &[u8]) {
         let Some(stanza) = frame::stanza(node, presence) else {
             return;
         };
@@ -150,13 +206,13 @@ impl Router {
             return;
         }
         if let (Kind::Presence(PresenceType::Unavailable), Some(from)) = (stanza.kind, &stanza.from) {
-            self.cluster_state().remote_sessions.mark_unavailable(from, node);
+            self.cluster_state.remote_sessions.mark_unavailable(from, node);
         }
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
             let mut flow = Flow::new(stanza.clone().to(to), None);
             flow.local_only = true;
             // An error was already reported to the sender, on its own node.
-            let _ = presence::received(self, &mut flow).await;
+            let _ = presence::received(router, &mut flow).await;
         }
     }
 
@@ -167,32 +223,39 @@ impl Router {
             return false;
         };
         let is_available_there = || {
-            let successor = self.cluster_state().remote_sessions.find(from);
+            let successor = self.cluster_state.remote_sessions.find(from);
             successor.is_some_and(|entry| entry.node != node && entry.priority.is_some())
         };
         let is_available_here = || {
-            let successor = self.directory().find(from);
+            let successor = self.directory.find(from);
             successor.is_some_and(|session| session.priority().is_some())
         };
         is_available_here() || is_available_there()
     }
 
-    async fn on_feature_message(self: &Arc<Self>, node: u64, feature: &str, accounts: &[&str], message: &[u8]) {
+    async fn on_feature_message(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        feature: &str,
+        accounts: &[&str],
+        message: &[u8],
+    ) {
         let Some(stanza) = frame::stanza(node, message) else {
             return;
         };
         if feature == correspondents::NAME {
             return self.correspondents.on_correspondent(accounts, &stanza).await;
         }
-        let Some(feature) = self.features().named(feature) else {
+        let Some(feature) = self.features.named(feature) else {
             return;
         };
-        let cx = self.context();
+        let cx = router.context();
         for account in accounts {
-            let Some(session) = self.directory().sessions(account).into_iter().next() else {
+            let Some(session) = self.directory.sessions(account).into_iter().next() else {
                 continue;
             };
-            if session.account.profile(self.storage()).await.is_ok() {
+            if session.account.profile(&self.storage).await.is_ok() {
                 feature.node_message(&cx, &session.account, stanza.clone()).await;
             }
         }

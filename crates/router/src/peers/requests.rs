@@ -51,11 +51,19 @@ impl Router {
                 frame::encode(&self.forwarder.flush_with_deadline().await)
             }
             Request::Profile { account, account_id } => self.forwarder.local_profile(account, account_id),
-            Request::TakeSession { request } => self.answer_take_session(node, Bytes::copy_from_slice(request)).await,
+            Request::TakeSession { request } => {
+                self.transfers
+                    .answer_take_session(self, node, Bytes::copy_from_slice(request))
+                    .await
+            }
             Request::Service {
                 service,
                 request: asked,
-            } => self.on_service_request(node, service, request.slice_ref(asked)).await?,
+            } => {
+                self.inbound
+                    .on_service_request(self, node, service, request.slice_ref(asked))
+                    .await?
+            }
             Request::LongestSuspended { account } => frame::encode(&self.session_table.name_suspended(account)),
             Request::TakeSleeping { session } => frame::encode(&match frame::decode(node, session)? {
                 TransferReply::Session(transferred) => self.device_hooks.session_offered(self, *transferred).await,

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 
 use super::{
-    AskError,
+    AskError, Inbound,
     frame::{self, Frame, Request},
 };
 use crate::{Forwarder, Router, Service};
@@ -13,42 +13,48 @@ use crate::{Forwarder, Router, Service};
 /// Maximum size of a message, request or answer, in bytes. Every link accepts it.
 pub const SERVICE_MESSAGE_MAX: usize = 1000 * 1024;
 
-impl Router {
-    pub(super) async fn on_service_message(self: &Arc<Self>, node: u64, service: &str, message: Bytes) {
+impl Inbound {
+    pub(super) async fn on_service_message(&self, router: &Arc<Router>, node: u64, service: &str, message: Bytes) {
         if let Some(service) = self.connected_service(service) {
-            service.node_message(&self.context(), node, message).await;
+            service.node_message(&router.context(), node, message).await;
         }
     }
 
     pub(super) async fn on_service_request(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         node: u64,
         service: &str,
         request: Bytes,
     ) -> Option<Bytes> {
         let service = self.connected_service(service)?;
-        service.node_request(&self.context(), node, request).await
+        service.node_request(&router.context(), node, request).await
     }
 
     /// Returns messages to the services that have sent them to this node.
-    pub(super) async fn return_service_messages(self: &Arc<Self>, node: u64, messages: HashMap<&str, Vec<Bytes>>) {
+    pub(super) async fn return_service_messages(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        messages: HashMap<&str, Vec<Bytes>>,
+    ) {
         for (service, messages) in messages {
             if let Some(service) = self.connected_service(service) {
-                service.messages_undelivered(&self.context(), node, messages).await;
+                service.messages_undelivered(&router.context(), node, messages).await;
             }
         }
     }
 
     /// Tells all services that other nodes, or the cluster of this node, have changed.
-    pub(super) async fn notify_services(self: &Arc<Self>) {
-        let cx = self.context();
-        for service in self.services().connected() {
+    pub(super) async fn notify_services(&self, router: &Arc<Router>) {
+        let cx = router.context();
+        for service in self.services.connected() {
             service.nodes_changed(&cx).await;
         }
     }
 
     fn connected_service(&self, name: &str) -> Option<Arc<dyn Service>> {
-        let connected = self.services().connected();
+        let connected = self.services.connected();
         connected.into_iter().find(|service| service.name() == name)
     }
 }

@@ -34,10 +34,16 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use protocol::Jid;
 use serde::{Deserialize, Deserializer, Serialize};
+use storage::Storage;
 
-use super::SessionEntry;
-use crate::{BoxFuture, Delivery, EnteredRoom, Router, Session};
+use super::{SessionEntry, transfer_in::IncomingTransfers, transfer_out::OutgoingTransfers};
+use crate::{
+    BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Directory, EnteredRoom, Features, Forwarder, Replayer,
+    Resync, Session, SessionTable, correspondents::CorrespondentLog,
+};
 
 /// Client streams of this node that can be resumed. Implemented by the crate that owns the streams.
 pub trait Streams: Send + Sync + 'static {
@@ -113,13 +119,66 @@ pub struct SessionSnapshot {
     pub(crate) flags: Vec<String>,
 }
 
-impl Router {
+/// Moves sessions between nodes.
+pub struct Transfers {
+    pub(super) storage: Storage,
+    pub(super) directory: Arc<Directory>,
+    pub(super) cluster_state: Arc<ClusterState>,
+    pub(super) session_table: Arc<SessionTable>,
+    pub(super) resync: Arc<Resync>,
+    pub(super) forwarder: Arc<Forwarder>,
+    pub(super) correspondents: Arc<CorrespondentLog>,
+    pub(super) replayer: Arc<Replayer>,
+    pub(super) features: Arc<Features>,
+    pub(super) device_hooks: Arc<dyn DeviceHooks>,
+    /// Sessions that move from this node to another.
+    pub(super) outgoing: OutgoingTransfers,
+    /// Sessions that have moved here, while the old node still forwards stanzas.
+    pub(super) incoming: IncomingTransfers,
+    /// Streams of this node's clients.
+    streams: Mutex<Option<std::sync::Weak<dyn Streams>>>,
+    pub(super) inbox_stanzas: usize,
+}
+
+impl Transfers {
+    pub(crate) fn new(
+        core: &Core,
+        correspondents: &Arc<CorrespondentLog>,
+        replayer: &Arc<Replayer>,
+        features: &Arc<Features>,
+        device_hooks: &Arc<dyn DeviceHooks>,
+    ) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            resync: core.resync.clone(),
+            forwarder: core.forwarder.clone(),
+            correspondents: correspondents.clone(),
+            replayer: replayer.clone(),
+            features: features.clone(),
+            device_hooks: device_hooks.clone(),
+            outgoing: OutgoingTransfers::default(),
+            incoming: IncomingTransfers::default(),
+            streams: Mutex::default(),
+            inbox_stanzas: core.settings.inbox_stanzas,
+        }
+    }
+
     /// Sets the implementation that detaches streams for other nodes. It is asked as long as it exists.
     pub fn set_streams(&self, streams: std::sync::Weak<dyn Streams>) {
-        *self.cluster_state().streams.lock() = Some(streams);
+        *self.streams.lock() = Some(streams);
     }
 
     pub(super) fn streams(&self) -> Option<Arc<dyn Streams>> {
-        self.cluster_state().streams.lock().as_ref()?.upgrade()
+        self.streams.lock().as_ref()?.upgrade()
+    }
+
+    /// Session with this generation. Also finds one that has moved, while stanzas for it still arrive.
+    pub(super) fn session_of(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
+        let here = self.directory.find(full);
+        here.filter(|session| session.generation == generation)
+            .or_else(|| self.outgoing.session(full, generation))
     }
 }

@@ -6,51 +6,44 @@ use protocol::Jid;
 use storage::LogId;
 
 use super::frame::{self, Frame, MessageOutcome, Target};
-use crate::{Account, Router, Session, Waiting, inbox};
+use crate::{Account, Router, Session, Transfers, Waiting, inbox};
 
-impl Router {
+impl Transfers {
     /// Notes that a node sends nothing more to a session that moves or has moved.
-    pub(super) fn on_flushed(self: &Arc<Self>, node: u64, full: &str, generation: u64) {
+    pub(super) fn on_flushed(&self, router: &Arc<Router>, node: u64, full: &str, generation: u64) {
         let Ok(full) = full.parse::<Jid>() else { return };
-        let Some(session) = self.cluster_state().outgoing_transfers.session(&full, generation) else {
+        let Some(session) = self.outgoing.session(&full, generation) else {
             return;
         };
-        if let Some(transfer) = self
-            .cluster_state()
-            .outgoing_transfers
-            .by_generation
-            .lock()
-            .get_mut(&generation)
-        {
+        if let Some(transfer) = self.outgoing.by_generation.lock().get_mut(&generation) {
             transfer.flushed.insert(node);
         }
-        self.transfer_waiting(&session, false);
+        self.transfer_waiting(router, &session, false);
     }
 
     /// Completes a transfer although some nodes have not said that they send nothing more. If the session's former node
     /// still forwards stanzas to this one, these come first.
-    pub(super) fn stop_waiting_for_flush(self: &Arc<Self>, session: &Session) {
-        let mut outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+    pub(super) fn stop_waiting_for_flush(&self, router: &Arc<Router>, session: &Session) {
+        let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let transfer = outgoing_transfers.get_mut(&session.generation);
         if let Some(moved_to) = transfer.and_then(|transfer| transfer.moved_to.as_mut()) {
             moved_to.must_flush.clear();
         }
         drop(outgoing_transfers);
-        self.transfer_waiting(session, false);
+        self.transfer_waiting(router, session, false);
     }
 
     /// Forwards all waiting stanzas to the new node, once the session has moved. Returns true when nothing more can
     /// follow. With `is_complete`, it does not wait for other nodes any longer.
-    pub(super) fn transfer_waiting(self: &Arc<Self>, session: &Session, is_complete: bool) -> bool {
-        let mut outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+    pub(super) fn transfer_waiting(&self, router: &Arc<Router>, session: &Session, is_complete: bool) -> bool {
+        let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
             return true;
         };
         let Some(moved_to) = transfer.moved_to.clone() else {
             return false;
         };
-        let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed)
-            && !self.cluster_state().incoming_transfers.contains(session);
+        let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed) && !self.incoming.contains(session);
         let is_complete = is_complete || is_flushed;
         let (to, undelivered) = (transfer.to, std::mem::take(&mut transfer.undelivered));
         // Messages that wait for stored ones must wait on the new node, too.
@@ -66,16 +59,19 @@ impl Router {
         if is_complete {
             outgoing_transfers.remove(&session.generation);
             let to_session = target(session, moved_to.generation);
-            self.cluster_state()
-                .send(to, &Frame::TransferComplete { to: to_session });
+            self.cluster_state.send(to, &Frame::TransferComplete { to: to_session });
             session.set_ended();
         }
         drop(outgoing_transfers);
         if !waiting.is_empty() {
-            let (router, account) = (self.clone(), session.account.clone());
+            let (router, account) = (router.clone(), session.account.clone());
             let there = (to, moved_to.generation);
-            self.cluster_state()
-                .spawn(async move { router.return_untransferred(&account, there, waiting).await });
+            self.cluster_state.spawn(async move {
+                router
+                    .transfers
+                    .return_untransferred(&router, &account, there, waiting)
+                    .await;
+            });
         }
         is_complete
     }
@@ -97,11 +93,17 @@ impl Router {
             is_held,
             stanza: &stanza,
         };
-        self.cluster_state().peers().send(to, frame::encode(&frame)).is_ok()
+        self.cluster_state.peers().send(to, frame::encode(&frame)).is_ok()
     }
 
     /// Handles entries that could not be forwarded: rows are released and replayed, other stanzas are routed again.
-    async fn return_untransferred(self: &Arc<Self>, account: &Account, there: (u64, u64), waiting: VecDeque<Waiting>) {
+    async fn return_untransferred(
+        &self,
+        router: &Arc<Router>,
+        account: &Account,
+        there: (u64, u64),
+        waiting: VecDeque<Waiting>,
+    ) {
         let (rows, others) = inbox::split_rows(waiting);
         for row in rows {
             let origins = account.in_flight().release_remote(row, there.0, there.1);
@@ -109,9 +111,9 @@ impl Router {
                 .notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }
         for stanza in others {
-            self.reroute(stanza, 0).await;
+            router.reroute(stanza, 0).await;
         }
-        self.replayer.replay_again(self, account).await;
+        self.replayer.replay_again(router, account).await;
     }
 }
 

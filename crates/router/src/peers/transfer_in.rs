@@ -14,7 +14,7 @@ use super::{
     transfer::{TransferError, TransferReply, TransferredSession},
 };
 use crate::{
-    Account, ClientInfo, Inbox, Router, Session, Waiting,
+    Account, ClientInfo, Inbox, Router, Session, Transfers, Waiting,
     inbox::{self, Remaining},
 };
 
@@ -44,7 +44,7 @@ impl IncomingTransfers {
     }
 }
 
-impl Router {
+impl Transfers {
     /// Takes over a session from another node, whose client resumes its stream here. `request` is encoded by
     /// [`Streams`](super::Streams) and names the stream. Returns the session and the encoded state of its stream.
     ///
@@ -53,12 +53,13 @@ impl Router {
     /// # Errors
     /// If no node has the session, or if its node refuses.
     pub async fn take_over_session(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Arc<Account>,
         client: ClientInfo,
         request: Bytes,
     ) -> Result<(Arc<Session>, Vec<u8>), TransferError> {
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         let request = frame::encode(&Request::TakeSession { request: &request });
         // All nodes are asked at the same time, so that a silent node delays nobody.
         let asking = peers.nodes().into_iter();
@@ -69,7 +70,7 @@ impl Router {
             for (node, answer) in answers {
                 match answer.ok().and_then(|bytes| frame::decode(node, &bytes)) {
                     Some(TransferReply::Session(transferred)) => {
-                        return self.install_transferred(account, client, *transferred).await;
+                        return self.install_transferred(router, account, client, *transferred).await;
                     }
                     Some(TransferReply::Refused(words)) => return Err(TransferError::Refused(words)),
                     Some(TransferReply::Unknown) | None => {}
@@ -81,7 +82,8 @@ impl Router {
 
     /// Creates the transferred session on this node and publishes it here.
     pub async fn install_transferred(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         account: &Arc<Account>,
         client: ClientInfo,
         transferred: TransferredSession,
@@ -104,7 +106,7 @@ impl Router {
         } else {
             Remaining::Nothing
         };
-        let inbox = Inbox::for_transfer(self.settings().inbox_stanzas, remaining);
+        let inbox = Inbox::for_transfer(self.inbox_stanzas, remaining);
         // A client that resumes a stream asks for no resource.
         let id = if client.id.is_empty() {
             entry.jid.resource().unwrap_or_default().into()
@@ -123,28 +125,28 @@ impl Router {
             account.clone(),
             client,
             inbox,
-            self.cluster_state().clone(),
+            self.cluster_state.clone(),
         );
         session.restore(&entry, snapshot);
         self.device_hooks.moved_here(&session, rooms);
         self.correspondents.note_rooms(&session);
         // No limit here: the account had this session already.
-        if self.directory().insert(&session, usize::MAX).is_err() {
+        if self.directory.insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
         }
         // A session in transit can escape the resyncs of both nodes.
         self.resync.request(storage::Changed::Access(account.id));
-        match self.cluster_state().peers().replace(&entry, session.entry()).await {
+        match self.cluster_state.peers().replace(&entry, session.entry()).await {
             Ok(()) => {
-                self.announce_takeover(&entry, &session);
-                let cx = self.context();
-                for feature in self.features().iter() {
+                self.announce_takeover(router, &entry, &session);
+                let cx = router.context();
+                for feature in self.features.iter() {
                     feature.session_moved(&cx, &session).await;
                 }
                 Ok((session, state))
             }
             Err(obstacle) => {
-                self.abort_takeover(&session, obstacle).await;
+                self.abort_takeover(router, &session, obstacle).await;
                 Err(TransferError::Unknown)
             }
         }
@@ -156,7 +158,7 @@ impl Router {
     /// inferred from the return: stanzas that precede it on the link must still reach the old session.
     async fn wait_for_departure(&self, full: &Jid) {
         let departed = async {
-            while self.is_transferring(full) && self.directory().find(full).is_some() {
+            while self.is_transferring(full) && self.directory.find(full).is_some() {
                 tokio::time::sleep(DEPARTURE_POLL_INTERVAL).await;
             }
         };
@@ -165,58 +167,61 @@ impl Router {
     }
 
     /// Tells the old node that the session has moved, so that it forwards what waits there.
-    fn announce_takeover(self: &Arc<Self>, before: &SessionEntry, session: &Arc<Session>) {
+    fn announce_takeover(&self, router: &Arc<Router>, before: &SessionEntry, session: &Arc<Session>) {
         // The cluster reports this change too, perhaps a little later.
-        self.cluster_state()
+        self.cluster_state
             .remote_sessions
             .remove(&before.jid, before.node, before.generation);
-        self.cluster_state()
+        self.cluster_state
             .remote_sessions
             .wait_for_senders(before.jid.bare_str());
         let incoming = (before.node, session.clone());
-        self.cluster_state()
-            .incoming_transfers
-            .0
-            .lock()
-            .insert(session.generation, incoming);
+        self.incoming.0.lock().insert(session.generation, incoming);
         let frame = Frame::SessionMoved {
             generation: before.generation,
             entry: session.entry(),
         };
         if self
-            .cluster_state()
+            .cluster_state
             .peers()
             .send(before.node, frame::encode(&frame))
             .is_err()
         {
-            return self.finish_without_source(session);
+            return self.finish_without_source(router, session);
         }
-        let (router, session) = (self.clone(), session.clone());
+        let (router, session) = (router.clone(), session.clone());
         tokio::spawn(async move {
             tokio::time::sleep(TRANSFER_TIMEOUT).await;
-            router.finish_without_source(&session);
+            router.transfers.finish_without_source(&router, &session);
         });
     }
 
     /// Removes a session whose takeover failed, and routes its stanzas again.
-    async fn abort_takeover(self: &Arc<Self>, session: &Arc<Session>, obstacle: PublishError) {
+    async fn abort_takeover(&self, router: &Arc<Router>, session: &Arc<Session>, obstacle: PublishError) {
         if obstacle == PublishError::Undecided {
             // The takeover may have succeeded, and contacts may see the session here.
-            return self.end(session, [].into()).await;
+            return router.end(session, [].into()).await;
         }
-        self.directory().remove(session);
+        self.directory.remove(session);
         session.set_ended();
-        self.reroute_waiting(session, session.inbox.close_and_take(), 0).await;
+        router.reroute_waiting(session, session.inbox.close_and_take(), 0).await;
     }
 
     /// Queues a stanza that the old node forwards. With `is_held`, it waits until the session has all stored messages.
-    pub(super) async fn on_transferred(self: &Arc<Self>, node: u64, to: &Target<'_>, waiting: Waiting, is_held: bool) {
+    pub(super) async fn on_transferred(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &Target<'_>,
+        waiting: Waiting,
+        is_held: bool,
+    ) {
         let Ok(full) = to.jid.parse::<Jid>() else { return };
         let Some(session) = self.session_of(to.generation, &full) else {
-            return self.return_transferred(node, to, &full, waiting).await;
+            return self.return_transferred(router, node, to, &full, waiting).await;
         };
         if let Some(row) = waiting.log_id() {
-            self.storage().log().observe(row);
+            self.storage.log().observe(row);
             let in_flight = session.account.in_flight();
             if in_flight.arrive_transferred(row, &full, node, to.generation) {
                 self.forwarder.notify_released(
@@ -228,67 +233,51 @@ impl Router {
             }
         }
         if let Err(refused) = session.inbox.push_transferred(waiting, is_held) {
-            self.reroute_waiting(&session, [refused], 1).await;
-        }
-    }
-
-    /// Finds other sessions for the stanzas and rows of a session that has ended.
-    pub(crate) async fn reroute_waiting(
-        self: &Arc<Self>,
-        session: &Session,
-        waiting: impl IntoIterator<Item = Waiting>,
-        hops: u8,
-    ) {
-        let (rows, others) = inbox::split_rows(waiting);
-        if !rows.is_empty() {
-            self.replayer.give_back(self, session, &rows).await;
-        }
-        for stanza in others {
-            self.reroute(stanza, hops).await;
+            router.reroute_waiting(&session, [refused], 1).await;
         }
     }
 
     /// Handles a forwarded stanza whose session has ended: its row is given back to the old node, other stanzas are
     /// routed again.
-    async fn return_transferred(self: &Arc<Self>, node: u64, to: &Target<'_>, full: &Jid, waiting: Waiting) {
+    async fn return_transferred(&self, router: &Arc<Router>, node: u64, to: &Target<'_>, full: &Jid, waiting: Waiting) {
         let (rows, others) = inbox::split_rows([waiting]);
         for row in rows {
             self.forwarder.return_row(node, to.generation, full, row);
         }
         for stanza in others {
-            self.reroute(stanza, 1).await;
+            router.reroute(stanza, 1).await;
         }
     }
 
     /// Completes a transfer: the old node has forwarded everything.
-    pub(super) fn on_transfer_complete(self: &Arc<Self>, node: u64, to: &Target<'_>) {
+    pub(super) fn on_transfer_complete(&self, router: &Arc<Router>, node: u64, to: &Target<'_>) {
         let comes_from = |(from, session): &(u64, Arc<Session>)| *from == node && session.jid.as_str() == to.jid;
-        let incoming_transfers = &self.cluster_state().incoming_transfers;
+        let incoming_transfers = &self.incoming;
         let is_awaited = incoming_transfers.0.lock().get(&to.generation).is_some_and(comes_from);
         if is_awaited && let Some(session) = incoming_transfers.take(to.generation) {
-            self.finish_transfer(&session);
+            self.finish_transfer(router, &session);
         }
     }
 
     /// Completes a transfer whose old node is gone or too slow. Rows that it has not forwarded are in the log; other
     /// stanzas are lost.
-    fn finish_without_source(self: &Arc<Self>, session: &Arc<Session>) {
-        if let Some(session) = self.cluster_state().incoming_transfers.take(session.generation) {
-            self.finish_transfer(&session);
+    fn finish_without_source(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        if let Some(session) = self.incoming.take(session.generation) {
+            self.finish_transfer(router, &session);
         }
     }
 
     /// Releases the direct stanzas. If the session has moved on to a third node, they are forwarded there. Rows that
     /// the old node has not forwarded are replayed last.
-    fn finish_transfer(self: &Arc<Self>, session: &Arc<Session>) {
+    fn finish_transfer(&self, router: &Arc<Router>, session: &Arc<Session>) {
         session.inbox.release_direct();
-        self.transfer_waiting(session, false);
-        self.replayer.spawn_replay(self, session.account.clone());
+        self.transfer_waiting(router, session, false);
+        self.replayer.spawn_replay(router, session.account.clone());
     }
 
     /// Completes the transfers whose old nodes are gone.
-    pub(super) fn on_transfer_sources_gone(self: &Arc<Self>, is_gone: impl Fn(u64) -> bool) {
-        let incoming_transfers = self.cluster_state().incoming_transfers.0.lock();
+    pub(super) fn on_transfer_sources_gone(&self, router: &Arc<Router>, is_gone: impl Fn(u64) -> bool) {
+        let incoming_transfers = self.incoming.0.lock();
         let orphans: Vec<_> = incoming_transfers
             .values()
             .filter(|(from, _)| is_gone(*from))
@@ -296,7 +285,7 @@ impl Router {
             .collect();
         drop(incoming_transfers);
         for session in orphans {
-            self.finish_without_source(&session);
+            self.finish_without_source(router, &session);
         }
     }
 }

@@ -16,7 +16,7 @@ use super::{
     SessionEntry, frame,
     transfer::{DetachResult, DetachedStream, TransferReply, TransferredSession},
 };
-use crate::{Delivery, InboxEvent, Router, Session};
+use crate::{Delivery, InboxEvent, Router, Session, Transfers};
 
 /// Timeout for the new node to take the session over. Longer than that node's own timeout, so it expires only if the
 /// node has failed.
@@ -89,11 +89,11 @@ impl OutgoingTransfers {
     }
 }
 
-impl Router {
+impl Transfers {
     /// Whether the session of a full JID is being transferred to another node.
     #[must_use]
     pub fn is_transferring(&self, full: &Jid) -> bool {
-        let outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+        let outgoing_transfers = self.outgoing.by_generation.lock();
         outgoing_transfers
             .values()
             .any(|transfer| transfer.session.jid == *full)
@@ -102,51 +102,47 @@ impl Router {
     /// Whether a session is being transferred, or stanzas are still forwarded to one that has moved.
     #[must_use]
     pub fn has_pending_transfers(&self) -> bool {
-        let outgoing_transfers = &self.cluster_state().outgoing_transfers;
+        let outgoing_transfers = &self.outgoing;
         // This order matters: a session is added to the map before its pending answer is finished.
         Arc::strong_count(&outgoing_transfers.pending_answers) > 1
             || !outgoing_transfers.by_generation.lock().is_empty()
     }
 
     /// Answers a node whose client wants to resume a stream that may be here.
-    pub(super) async fn answer_take_session(self: &Arc<Self>, node: u64, request: Bytes) -> Bytes {
+    pub(super) async fn answer_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> Bytes {
         let unknown = || frame::encode(&TransferReply::Unknown);
         let Some(streams) = self.streams().filter(|_| self.cluster_state.is_active()) else {
             return unknown();
         };
-        let _answer = Arc::clone(&self.cluster_state().outgoing_transfers.pending_answers);
+        let _answer = Arc::clone(&self.outgoing.pending_answers);
         match streams.detach(request).await {
             DetachResult::Unknown => unknown(),
             DetachResult::Refused(words) => frame::encode(&TransferReply::Refused(words)),
-            DetachResult::Stream(stream) => self.start_transfer(node, stream).await.unwrap_or_else(unknown),
+            DetachResult::Stream(stream) => self.start_transfer(router, node, stream).await.unwrap_or_else(unknown),
         }
     }
 
     /// Asks another node to take over a sleeping session. `state` is its record. Returns false if the session is still here.
-    pub async fn offer_session(self: &Arc<Self>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
+    pub async fn offer_session(&self, router: &Arc<Router>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
         let stream = DetachedStream {
             session: session.clone(),
             undelivered: VecDeque::new(),
             state,
         };
-        let Some(offer) = self.start_transfer(node, stream).await else {
+        let Some(offer) = self.start_transfer(router, node, stream).await else {
             return true;
         };
         let request = frame::encode(&frame::Request::TakeSleeping { session: &offer });
-        let answers = self
-            .cluster_state()
-            .peers()
-            .ask(vec![node], request, OFFER_TIMEOUT)
-            .await;
+        let answers = self.cluster_state.peers().ask(vec![node], request, OFFER_TIMEOUT).await;
         let mut answers = answers
             .into_iter()
             .filter_map(|(node, answer)| frame::decode(node, &answer.ok()?));
-        answers.next() == Some(true) || self.cluster_state().outgoing_transfers.cancel(session).is_none()
+        answers.next() == Some(true) || self.outgoing.cancel(session).is_none()
     }
 
     /// Starts the transfer and returns the answer with the session. Returns `None` if the answer is too large, for
     /// example with directed presence to many very long addresses. The session then ends.
-    async fn start_transfer(self: &Arc<Self>, node: u64, stream: DetachedStream) -> Option<Bytes> {
+    async fn start_transfer(&self, router: &Arc<Router>, node: u64, stream: DetachedStream) -> Option<Bytes> {
         let DetachedStream {
             session,
             undelivered,
@@ -161,7 +157,7 @@ impl Router {
         };
         let answer = frame::encode(&TransferReply::Session(Box::new(transferred)));
         if answer.len() > ANSWER_MAX_BYTES {
-            self.end(&session, undelivered).await;
+            router.end(&session, undelivered).await;
             return None;
         }
         let transfer = OutgoingTransfer {
@@ -172,47 +168,44 @@ impl Router {
             is_successor_published: false,
             moved_to: None,
         };
-        self.cluster_state()
-            .outgoing_transfers
-            .by_generation
-            .lock()
-            .insert(session.generation, transfer);
+        self.outgoing.by_generation.lock().insert(session.generation, transfer);
         // Started before anything waits, so that the session also ends if this answer is cancelled.
-        tokio::spawn(self.clone().watch_transfer(session));
+        let router = router.clone();
+        tokio::spawn(async move { router.transfers.watch_transfer(&router, session).await });
         // If this node fails next, the log must not send again what the client has acknowledged.
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage().log().flush_messages()).await;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage.log().flush_messages()).await;
         Some(answer)
     }
 
     /// Ends the session if the new node does not take it over in time, or if the session was told to close.
-    async fn watch_transfer(self: Arc<Self>, session: Arc<Session>) {
+    async fn watch_transfer(&self, router: &Arc<Router>, session: Arc<Session>) {
         let closed = async { while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll_signals(cx)).await {} };
         // In both cases the transfer is checked now.
         let _ = tokio::time::timeout(TAKEOVER_TIMEOUT, closed).await;
-        if self
-            .cluster_state()
-            .outgoing_transfers
-            .session(&session.jid, session.generation)
-            .is_none()
-        {
+        if self.outgoing.session(&session.jid, session.generation).is_none() {
             return;
         }
         // If this comes before the new node's compare-and-set, that fails.
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         peers.withdraw(session.jid.clone(), session.generation).await;
         if let Some(successor) = self.successor(&session) {
-            self.on_session_moved(successor.node, session.generation, SessionEntry::clone(&successor));
+            self.on_session_moved(
+                router,
+                successor.node,
+                session.generation,
+                SessionEntry::clone(&successor),
+            );
             return;
         }
-        if let Some(transfer) = self.cluster_state().outgoing_transfers.cancel(&session) {
-            self.end(&session, transfer.undelivered).await;
+        if let Some(transfer) = self.outgoing.cancel(&session) {
+            router.end(&session, transfer.undelivered).await;
         }
     }
 
     /// Entry of the session on the node that asked for it, if that has taken it over.
     fn successor(&self, session: &Session) -> Option<Arc<SessionEntry>> {
-        let entry = self.cluster_state().remote_sessions.find(&session.jid)?;
-        let outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+        let entry = self.cluster_state.remote_sessions.find(&session.jid)?;
+        let outgoing_transfers = self.outgoing.by_generation.lock();
         outgoing_transfers
             .get(&session.generation)
             .is_some_and(|transfer| transfer.to == entry.node)
@@ -220,10 +213,10 @@ impl Router {
     }
 
     /// Handles the takeover of a session by the node that asked for it.
-    pub(super) fn on_session_moved(self: &Arc<Self>, node: u64, generation: u64, entry: SessionEntry) {
-        let must_flush: HashSet<u64> = self.cluster_state().peers().nodes().into_iter().collect();
+    pub(super) fn on_session_moved(&self, router: &Arc<Router>, node: u64, generation: u64, entry: SessionEntry) {
+        let must_flush: HashSet<u64> = self.cluster_state.peers().nodes().into_iter().collect();
         let (session, is_published) = {
-            let mut outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+            let mut outgoing_transfers = self.outgoing.by_generation.lock();
             let Some(transfer) = outgoing_transfers.get_mut(&generation) else {
                 return;
             };
@@ -240,36 +233,37 @@ impl Router {
         };
         // The new entry is added before the session is removed here, so that a lookup always finds one of them.
         let is_known = self
-            .cluster_state()
+            .cluster_state
             .remote_sessions
             .find(&entry.jid)
             .is_some_and(|known| known.is_same(&entry));
         if !is_known && !is_published {
-            self.cluster_state().remote_sessions.put(entry);
+            self.cluster_state.remote_sessions.put(entry);
         }
         // This order matters: a sender that still has the session finds it retired, looks again, and must find only the
         // new entry.
-        self.directory().remove(&session);
+        self.directory.remove(&session);
         session.retire();
-        self.device_hooks.moved_away(self, &session);
-        if !self.transfer_waiting(&session, false) {
-            let router = self.clone();
+        self.device_hooks.moved_away(router, &session);
+        if !self.transfer_waiting(router, &session, false) {
+            let router = router.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(FLUSH_NOTICE_TIMEOUT).await;
-                router.stop_waiting_for_flush(&session);
+                router.transfers.stop_waiting_for_flush(&router, &session);
             });
         }
     }
 
     /// Handles the loss of nodes to which sessions were moving. `lost` are their published sessions.
     pub(super) fn on_transfer_targets_gone(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         lost: &[Arc<SessionEntry>],
         is_gone: impl Fn(u64) -> bool,
     ) {
         let mut moved = Vec::new();
         {
-            let mut outgoing_transfers = self.cluster_state().outgoing_transfers.by_generation.lock();
+            let mut outgoing_transfers = self.outgoing.by_generation.lock();
             for transfer in outgoing_transfers.values_mut().filter(|transfer| is_gone(transfer.to)) {
                 let session = &transfer.session;
                 if let Some(entry) = lost
@@ -289,10 +283,10 @@ impl Router {
             }
         }
         for session in moved {
-            self.directory().remove(&session);
+            self.directory.remove(&session);
             session.retire();
-            self.device_hooks.moved_away(self, &session);
-            self.transfer_waiting(&session, true);
+            self.device_hooks.moved_away(router, &session);
+            self.transfer_waiting(router, &session, true);
         }
     }
 }

@@ -7,6 +7,7 @@ use protocol::{Jid, Stanza};
 use storage::LogId;
 
 use super::{
+    Inbound,
     frame::{self, Frame, MessageOutcome, Target},
     late_acks::Acknowledged,
 };
@@ -32,11 +33,13 @@ impl Router {
     /// Handles frames that a node did not get, in their order.
     pub async fn on_undelivered(self: &Arc<Self>, node: u64, frames: Vec<Bytes>) {
         self.forwarder.retry_undelivered_acks(node, &frames);
-        self.reroute_undelivered(node, frames).await;
+        self.inbound.reroute_undelivered(self, node, frames).await;
     }
+}
 
+impl Inbound {
     /// Routes the stanzas of undelivered frames again, and returns the messages of services to them.
-    pub(super) async fn reroute_undelivered(self: &Arc<Self>, node: u64, frames: Vec<Bytes>) {
+    pub(super) async fn reroute_undelivered(&self, router: &Arc<Router>, node: u64, frames: Vec<Bytes>) {
         let mut others = Vec::new();
         let mut freed = HashMap::new();
         let mut of_services: HashMap<&str, Vec<Bytes>> = HashMap::new();
@@ -53,11 +56,11 @@ impl Router {
             }
         }
         for account in freed.into_values() {
-            self.replayer.spawn_replay(self, account);
+            self.replayer.spawn_replay(router, account);
         }
-        self.return_service_messages(node, of_services).await;
+        self.return_service_messages(router, node, of_services).await;
         for (stanza, hops) in others {
-            self.reroute(*stanza, hops).await;
+            router.reroute(*stanza, hops).await;
         }
     }
 }

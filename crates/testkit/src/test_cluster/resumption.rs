@@ -42,12 +42,17 @@ impl ClusterHarness {
             state: Vec::new(),
         };
         let streams: Arc<dyn Streams> = Arc::new(OneStream(Mutex::new(Some(stream))));
-        self.harness(from).router.set_streams(Arc::downgrade(&streams));
+        self.harness(from)
+            .router
+            .transfers()
+            .set_streams(Arc::downgrade(&streams));
         let there = self.harness(to);
         let account = there.account(session.account.jid.as_str()).await;
-        let request = there
-            .router
-            .take_over_session(&account, session.client.clone(), Bytes::new());
+        let request =
+            there
+                .router
+                .transfers()
+                .take_over_session(&there.router, &account, session.client.clone(), Bytes::new());
         let (session, _) = request.await.expect("the other node has the stream");
         there.client_of(session)
     }
