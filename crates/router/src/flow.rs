@@ -21,7 +21,7 @@ pub struct Flow<'a> {
     /// See [`Flow::initiator`]; only for stanzas without a `sender`.
     pub initiator: Option<Jid>,
     /// The real author of a local PubSub notification.
-    pub(crate) publisher: Option<Jid>,
+    pub publisher: Option<Jid>,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
     /// Number of the stanza on a stream with acknowledgements (XEP-0198).
@@ -153,7 +153,7 @@ impl<'a> Flow<'a> {
     }
 
     /// Notes that one commit happens even if the sender gets an error.
-    pub(crate) fn keep_commit(&self) {
+    pub fn keep_commit(&self) {
         if self.number.is_some() {
             self.commits_due.fetch_sub(1, Ordering::Relaxed);
         }

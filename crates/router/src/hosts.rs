@@ -69,7 +69,7 @@ impl Hosts {
     }
 
     /// Id of a host, if its compliance archive is on.
-    pub(crate) fn recording(&self, domain: &str) -> Option<HostId> {
+    pub fn recording(&self, domain: &str) -> Option<HostId> {
         self.recorded.load().get(domain).map(|(id, _)| *id)
     }
 

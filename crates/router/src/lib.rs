@@ -31,7 +31,6 @@
 //! | sessions that a login above the session limit replaces | `suspended` |
 //! | live sessions | `session_table`, `directory`, `session`, `session_stats`, `stanza_capture`, `recent_recipients` |
 //! | the way of each message, for operators | `trace` |
-//! | the archive of a host that users cannot evade | `compliance` |
 //! | accounts in memory | `accounts`, `account` |
 //! | accounts that see each other's presence | `audience` |
 //! | accounts and hosts that are deleted | `removal` |
@@ -55,7 +54,6 @@ mod available;
 mod bind;
 pub mod builtin;
 mod carbons;
-mod compliance;
 mod context;
 mod core_components;
 mod correspondents;
@@ -152,8 +150,10 @@ pub use inbox::{
 };
 pub use iq::{UNGUESSABLE_RESOURCE, is_unusual_sender};
 pub use message_events::{MessageEvents, content_of, is_news};
-pub use message_rules::{has_readable_content, is_transient, should_archive, should_copy, should_store};
-pub use message_store::{MessageLog, read_stored};
+pub use message_rules::{
+    has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
+};
+pub use message_store::{MessageLog, read_stored, stored_bytes};
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
@@ -242,8 +242,6 @@ pub struct Router {
     features: Arc<Features>,
     pipeline: Pipeline,
     pending_requests: PendingRequests,
-    recently_recorded: compliance::Recent,
-    recorded_replays: compliance::Replays,
     hook_queues: published::HookQueues,
     device_hooks: Arc<dyn DeviceHooks>,
     hibernation: Arc<dyn Hibernation>,
@@ -329,8 +327,6 @@ impl Router {
             features,
             pipeline: Pipeline::new(extensions.stages),
             pending_requests: PendingRequests::default(),
-            recently_recorded: compliance::Recent::default(),
-            recorded_replays: compliance::Replays::default(),
             hook_queues: published::HookQueues::default(),
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,

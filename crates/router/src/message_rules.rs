@@ -105,7 +105,7 @@ pub(crate) fn is_second_hand(stanza: &Stanza) -> bool {
 }
 
 /// Whether a message is a result of a query of an archive (XEP-0313 §4.2).
-pub(crate) fn is_archive_result(stanza: &Stanza) -> bool {
+pub fn is_archive_result(stanza: &Stanza) -> bool {
     let mut children = stanza.children.iter();
     children.any(|child| child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX))
 }

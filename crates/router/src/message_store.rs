@@ -88,7 +88,7 @@ impl MessageLog {
     }
 
     /// Slows the sender's stream down while many messages wait for the database.
-    pub(crate) fn throttle_sender(&self, flow: &Flow<'_>) {
+    pub fn throttle_sender(&self, flow: &Flow<'_>) {
         if let Some(sender) = flow.sender {
             sender.throttle(self.storage.log().pause(flow.stanza.size()));
         }
@@ -99,7 +99,7 @@ impl MessageLog {
     /// # Errors
     ///
     /// `resource-constraint` if too many messages wait for the database.
-    pub(crate) fn queue(
+    pub fn queue(
         &self,
         row: StoredMessage,
         events: Vec<NewEvent>,
@@ -175,7 +175,8 @@ impl MessageLog {
     }
 }
 
-pub(crate) fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
+/// Serialises a stanza for the message log.
+pub fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(stanza.size());
     stanza.write_standalone(&mut bytes);
     bytes

@@ -2,6 +2,8 @@
 //!
 //! To add a stage, write a function like those in [`builtin`] and give it a line in [`extensions`].
 
+mod compliance;
+
 use std::sync::Arc;
 
 use antispam::{Antispam, Quarantine, RemoteRates, Senders, ServerBlocklist, Strangers, YoungQuotas};
@@ -13,11 +15,14 @@ use router::{
 };
 use storage::{Host, Storage};
 
+use compliance::Compliance;
+
 /// Everything that the server plugs into its router. The filters of `features` run within the two filter stages.
 #[must_use]
 pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let antispam = Antispam::new(core);
     let devices = Devices::new(core);
+    let compliance = Arc::new(Compliance::new(core));
 
     let stages = vec![
         // The self-test must leave no record, so it comes first.
@@ -33,25 +38,25 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::new(FromClient, builtin::expand_multicast),
         Stage::of(FromClient, &devices.absent_members, AbsentMembers::track_registration),
         Stage::new(FromClient, builtin::remember_correspondent),
-        Stage::new(FromClient, Router::archive_sent),
+        Stage::of(FromClient, &compliance, Compliance::archive_sent),
         Stage::new(FromClient, builtin::archive_and_copy),
         // From remote servers and components.
         Stage::new(FromServer, builtin::apply_policy_unless_blocked),
         // Stanzas of any origin, before the recipient's domain selects a service.
         Stage::of(Dispatch, &antispam.blocklist, ServerBlocklist::block_routed),
         Stage::new(Dispatch, builtin::take_response),
-        Stage::new(Dispatch, Router::archive_for_room),
+        Stage::of(Dispatch, &compliance, Compliance::archive_for_room),
         // For a local account: first all kinds of stanzas, then each kind.
         Stage::of(ToAccount, &antispam.senders, Senders::count_stranger),
         Stage::of(ToAccount, &antispam.remote_rates, RemoteRates::limit_rate),
         Stage::new(ToAccount, builtin::review_trace),
         Stage::new(ToAccount, builtin::recipient_filters),
         Stage::of(Message, &antispam.strangers, Strangers::screen_message),
-        Stage::new(Message, Router::archive_received),
+        Stage::of(Message, &compliance, Compliance::archive_received),
         Stage::of(Message, &devices.absent_members, AbsentMembers::take_room_message),
         Stage::of(Presence, &antispam.strangers, Strangers::screen_presence),
         Stage::of(Subscription, &antispam.strangers, Strangers::screen_subscription),
-        Stage::new(Subscription, Router::archive_received),
+        Stage::of(Subscription, &compliance, Compliance::archive_received),
         Stage::of(ClientIq, &devices.absent_members, AbsentMembers::track_form),
         Stage::of(Deliver, &devices.waker, Waker::select_devices),
         // Back on the side of the sending client.

@@ -9,53 +9,71 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
-use storage::{HostId, LogOwner, StoredMessage};
-
-use crate::{
-    Account, Content, ContentBarrier, Flow, Router, StanzaView, Trust, Verdict, message_rules::is_archive_result,
-    message_store,
+use router::{
+    Account, Content, ContentBarrier, Core, Flow, Hosts, Router, StanzaView, Trust, TrustPolicy, Verdict,
+    is_archive_result, stored_bytes,
 };
+use storage::{HostId, LogOwner, Storage, StoredMessage};
 
 /// Capacity of [`Recent`] and of [`Replays`].
 const RECENT_MAX: usize = 10_000;
 
 /// Hashes of the last messages of rooms, each with the device that got it first. A room sends a message to each device of a user.
 #[derive(Default)]
-pub(crate) struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
+struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
 
 /// Hashes of recently recorded MAM results and last items, which other servers send again for each device and login.
 #[derive(Default)]
-pub(crate) struct Replays(Mutex<HashSet<u64>>);
+struct Replays(Mutex<HashSet<u64>>);
 
-impl Router {
+/// Records messages in the compliance archives of hosts.
+pub(crate) struct Compliance {
+    storage: Storage,
+    hosts: Arc<Hosts>,
+    trust_policy: Arc<TrustPolicy>,
+    recently_recorded: Recent,
+    recorded_replays: Replays,
+}
+
+impl Compliance {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            hosts: core.hosts.clone(),
+            trust_policy: core.trust_policy.clone(),
+            recently_recorded: Recent::default(),
+            recorded_replays: Replays::default(),
+        }
+    }
+
     /// Stage: records a local client's message.
-    pub fn archive_sent<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        self.record_sent(flow).into()
+    pub(super) fn archive_sent<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.record_sent(router, flow).into()
     }
 
     /// Records a message of a local client.
     ///
     /// # Errors
     /// If too many messages wait for the database. A message that cannot be recorded is not sent.
-    fn record_sent(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
-        match flow.sender.and_then(|it| self.hosts().recording(it.jid.domain())) {
-            Some(host) if is_recorded(&flow.stanza) => self.add_record(host, flow, Trust::Trusted),
+    fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+        match flow.sender.and_then(|it| self.hosts.recording(it.jid.domain())) {
+            Some(host) if is_recorded(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
             _ => Ok(()),
         }
     }
 
     /// Stage: records a message from outside the host for one of its accounts.
-    pub fn archive_received<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub(super) fn archive_received<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         match &flow.recipient {
-            Some(account) => self.record_received(flow, account).into(),
+            Some(account) => self.record_received(router, flow, account).into(),
             None => Verdict::Continue,
         }
     }
 
     /// Records a message from outside for a local account. Errors: as [`Self::record_sent`].
-    fn record_received(self: &Arc<Self>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
+    fn record_received(&self, router: &Arc<Router>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
         let (domain, message) = (account.jid.domain(), &flow.stanza);
-        let Some((host, from)) = self.hosts().recording(domain).zip(message.from.as_ref()) else {
+        let Some((host, from)) = self.hosts.recording(domain).zip(message.from.as_ref()) else {
             return Ok(());
         };
         // What a user sends through a room to one person names only a nickname. This record names the account.
@@ -82,7 +100,7 @@ impl Router {
         if replay.is_some_and(|key| self.recorded_replays.contains(key)) {
             return Ok(());
         }
-        self.add_record(host, flow, self.trust_policy.sender_of(account, message).trust)?;
+        self.add_record(router, host, flow, self.trust_policy.sender_of(account, message).trust)?;
         if let Some(key) = replay {
             self.recorded_replays.insert(key);
         }
@@ -90,23 +108,23 @@ impl Router {
     }
 
     /// Stage: records a message from outside the host for one of its rooms.
-    pub fn archive_for_room<'a>(self: &'a Arc<Self>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        self.record_for_room(flow).into()
+    pub(super) fn archive_for_room<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        self.record_for_room(router, flow).into()
     }
 
     /// Records a message from outside for a local room. Errors: as [`Self::record_sent`].
-    fn record_for_room(self: &Arc<Self>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    fn record_for_room(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Kind::Message(_), Some(from), Some(to)) = (flow.stanza.kind, &flow.stanza.from, &flow.stanza.to) else {
             return Ok(());
         };
         let domain = self
             .trust_policy
             .is_relay(to)
-            .then(|| self.hosts().above(to.domain()))
+            .then(|| self.hosts.above(to.domain()))
             .flatten();
-        match domain.and_then(|domain| self.hosts().recording(domain).zip(Some(domain))) {
+        match domain.and_then(|domain| self.hosts.recording(domain).zip(Some(domain))) {
             Some((host, domain)) if self.is_arrival(flow, from, domain) => {
-                self.add_record(host, flow, self.trust_policy.trust_of_server(from))
+                self.add_record(router, host, flow, self.trust_policy.trust_of_server(from))
             }
             _ => Ok(()),
         }
@@ -114,31 +132,31 @@ impl Router {
 
     /// Whether a message with content enters a host now. Those of its users and rooms were recorded before.
     fn is_arrival(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
-        let is_own = from.domain() == host
-            || self.trust_policy.is_relay(from) && self.hosts().above(from.domain()) == Some(host);
+        let is_own =
+            from.domain() == host || self.trust_policy.is_relay(from) && self.hosts.above(from.domain()) == Some(host);
         !is_own && is_first_hop(flow)
     }
 
-    fn add_record(self: &Arc<Self>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
-        let (message, id) = (&flow.stanza, self.storage().log().next_id());
+    fn add_record(&self, router: &Arc<Router>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
+        let (message, id) = (&flow.stanza, self.storage.log().next_id());
         let stranger = message.from.as_ref().filter(|_| trust == Trust::RemoteStranger);
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
             stranger: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
-            ..StoredMessage::archived(LogOwner::Host(host), id, sender, message_store::stored_bytes(message))
+            ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
-        self.message_log.queue(row, Vec::new(), flow.ack_guard())?;
+        router.message_log().queue(row, Vec::new(), flow.ack_guard())?;
         flow.keep_commit();
-        self.message_log.throttle_sender(flow);
-        if let Some(archive) = self
+        router.message_log().throttle_sender(flow);
+        if let Some(archive) = router
             .features()
             .ports()
             .archive
             .as_deref()
             .filter(|_| stranger.is_some())
         {
-            archive.stranger_recorded(&self.context(), host, message);
+            archive.stranger_recorded(&router.context(), host, message);
         }
         Ok(())
     }
@@ -190,7 +208,7 @@ impl Replays {
 
 /// Whether this is the first node that handles a message, and that has content.
 fn is_first_hop(flow: &Flow<'_>) -> bool {
-    flow.hops == 0 && !flow.local_only && is_recorded(&flow.stanza)
+    flow.hops == 0 && !flow.local_only() && is_recorded(&flow.stanza)
 }
 
 /// Whether a stanza is a message with more than chat states and receipts, or a subscription stanza with text.
