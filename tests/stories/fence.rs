@@ -42,7 +42,11 @@ async fn a_fenced_node_sends_nothing_and_disconnects_after_the_grace_period() {
         .router
         .route(Stanza::parse(hello.as_bytes()).expect("the stanza is valid"))
         .await;
-    server.router.on_fenced(Duration::ZERO).await;
+    server
+        .router
+        .membership()
+        .on_fenced(&server.router, Duration::ZERO)
+        .await;
     let seen = juliet.wire.next().await;
     assert!(matches!(seen, WireEvent::End), "{seen:?}");
 }

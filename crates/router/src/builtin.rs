@@ -49,7 +49,7 @@ pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> 
 
 /// Consumes the response to a request that this server has sent.
 pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    if router.take_answer(&flow.stanza) {
+    if router.own_requests.take_answer(&flow.stanza) {
         Verdict::Stop
     } else {
         Verdict::Continue

@@ -449,7 +449,10 @@ impl Context {
     /// # Errors
     /// An error from the recipient, or no answer in time.
     pub async fn request(&self, iq: Stanza, timeout: Duration) -> Result<Stanza, RequestError> {
-        self.router.request_for(iq, timeout, self.initiator.clone()).await
+        self.router
+            .own_requests
+            .request_for(&self.router, iq, timeout, self.initiator.clone())
+            .await
     }
 
     /// Sends presence to many accounts; each other node gets it once.

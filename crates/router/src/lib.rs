@@ -117,7 +117,7 @@ use carbons::Carbons;
 use correspondents::CorrespondentLog;
 use deliver::MessageDelivery;
 use peers::Inbound;
-use pending_requests::PendingRequests;
+use pending_requests::OwnRequests;
 use protocol::Jid;
 use stage::Pipeline;
 use storage::Storage;
@@ -158,7 +158,7 @@ pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, AskError, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
-    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
+    Membership, Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
     TransferError, TransferredSession, Transfers, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
@@ -238,10 +238,11 @@ pub struct Router {
     delivery: Arc<MessageDelivery>,
     transfers: Arc<Transfers>,
     inbound: Arc<Inbound>,
+    own_requests: Arc<OwnRequests>,
+    membership: Arc<Membership>,
     trace_search: Arc<TraceSearch>,
     features: Arc<Features>,
     pipeline: Pipeline,
-    pending_requests: PendingRequests,
     hook_queues: published::HookQueues,
     device_hooks: Arc<dyn DeviceHooks>,
     hibernation: Arc<dyn Hibernation>,
@@ -295,6 +296,8 @@ impl Router {
             &extensions.device_hooks,
             &transfers,
         ));
+        let own_requests = Arc::new(OwnRequests::new(&core));
+        let membership = Arc::new(Membership::new(&core, &extensions.device_hooks));
 
         core.services.connect(Arc::new(trace::NodeRequests));
         Arc::new(Self {
@@ -321,12 +324,13 @@ impl Router {
             delivery,
             transfers,
             inbound,
+            own_requests,
+            membership,
             trace_search,
             blocklist: extensions.blocklist,
             abuse_control: extensions.abuse_control,
             features,
             pipeline: Pipeline::new(extensions.stages),
-            pending_requests: PendingRequests::default(),
             hook_queues: published::HookQueues::default(),
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,
@@ -441,6 +445,12 @@ impl Router {
         &self.transfers
     }
 
+    /// Closes this node's sessions while it is fenced, and republishes them when it joins a cluster.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
     /// The handle that features and services get.
     #[must_use]
     pub fn context(self: &Arc<Self>) -> Context {
@@ -459,10 +469,6 @@ impl Router {
         for feature in self.features.iter() {
             feature.settings_changed(&cx).await;
         }
-    }
-
-    pub(crate) fn pending_requests(&self) -> &PendingRequests {
-        &self.pending_requests
     }
 
     /// Other nodes and their sessions.

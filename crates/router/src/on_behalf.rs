@@ -49,7 +49,7 @@ impl Router {
         }
         let key = request_id.clone();
         let key = key.unwrap_or_else(|| message_key(&account.jid, stanza.id.as_deref().unwrap_or_default()));
-        let pending = self.pending_requests().add(key, &stanza);
+        let pending = self.own_requests.pending.add(key, &stanza);
         let pending = pending.map_err(|_| busy("too many requests wait for an answer"))?;
         let session = self.session_for(account);
         let number = session.pending_acks.number(1);

@@ -7,7 +7,7 @@ use protocol::{IqType, Jid, Kind, MessageType, Stanza, StanzaError};
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
-    Router,
+    ClusterState, Core, Router, Services,
     peers::frame::{self, Frame},
 };
 
@@ -96,21 +96,39 @@ impl Router {
     /// # Errors
     /// An error from the recipient, no answer within `limit`, or too many requests at a time.
     pub async fn request(self: &Arc<Self>, request: Stanza, limit: Duration) -> Result<Stanza, RequestError> {
-        self.request_for(request, limit, None).await
+        self.own_requests.request_for(self, request, limit, None).await
+    }
+}
+
+/// Matches responses to the requests that this server has sent, across nodes.
+pub(crate) struct OwnRequests {
+    services: Arc<Services>,
+    cluster_state: Arc<ClusterState>,
+    pub(crate) pending: PendingRequests,
+}
+
+impl OwnRequests {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            services: core.services.clone(),
+            cluster_state: core.cluster_state.clone(),
+            pending: PendingRequests::default(),
+        }
     }
 
-    /// Like [`Self::request`], with the [initiator](crate::Flow::initiator) of the request.
+    /// Like [`Router::request`], with the [initiator](crate::Flow::initiator) of the request.
     pub(crate) async fn request_for(
-        self: &Arc<Self>,
+        &self,
+        router: &Arc<Router>,
         mut request: Stanza,
         limit: Duration,
         initiator: Option<Jid>,
     ) -> Result<Stanza, RequestError> {
-        let id = new_id(self.cluster_state().me());
+        let id = new_id(self.cluster_state.me());
         request.id = Some(id.as_str().into());
-        let mut pending = self.pending_requests().add(id, &request)?;
+        let mut pending = self.pending.add(id, &request)?;
         let answer = async {
-            self.route_for(request, initiator).await;
+            router.route_for(request, initiator).await;
             (&mut pending.answer).await
         };
         let answer = timeout(limit, answer).await;
@@ -125,33 +143,33 @@ impl Router {
     /// other stanzas.
     pub(crate) fn take_answer(&self, stanza: &Stanza) -> bool {
         if let (Kind::Message(MessageType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to) {
-            return to.is_bare() && self.pending_requests().answer(&message_key(to, id), stanza);
+            return to.is_bare() && self.pending.answer(&message_key(to, id), stanza);
         }
         let (Kind::Iq(IqType::Result | IqType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to)
         else {
             return false;
         };
         // Answers to clients have a full JID. Those for other domains belong to the requests of other servers.
-        let is_ours = to.is_bare() && self.services().is_local(to.domain());
+        let is_ours = to.is_bare() && self.services.is_local(to.domain());
         let Some(node) = node_of(id).filter(|_| is_ours) else {
             return false;
         };
-        if self.pending_requests().answer(id, stanza) {
+        if self.pending.answer(id, stanza) {
             return true;
         }
-        let peers = self.cluster_state().peers();
+        let peers = self.cluster_state.peers();
         if peers.is_standalone() || node == peers.me() || !peers.nodes().contains(&node) {
             return false;
         }
         let stanza = frame::bytes(stanza);
-        self.cluster_state().send(node, &Frame::Answer { stanza: &stanza });
+        self.cluster_state.send(node, &Frame::Answer { stanza: &stanza });
         true
     }
 
     /// An answer that arrived at another node.
     pub(crate) fn on_answer(&self, answer: &Stanza) {
         if let Some(id) = &answer.id {
-            self.pending_requests().answer(id, answer);
+            self.pending.answer(id, answer);
         }
     }
 }

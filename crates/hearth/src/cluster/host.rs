@@ -226,7 +226,7 @@ impl ClusterHandler for ClusterHost {
         let (router, current) = (Arc::clone(&self.router), self.membership());
         let peers = current.as_ref().map(|membership| self.to_peers(membership));
         self.runtime.spawn(async move {
-            router.on_fenced(grace).await;
+            router.membership().on_fenced(&router, grace).await;
             let Some(peers) = peers else { return };
             peers.membership.fence().opened().await;
             for (full, generation) in stale_entries(&router, &peers.membership) {
@@ -238,7 +238,8 @@ impl ClusterHandler for ClusterHost {
     fn on_left_out(&self) {
         if self.settings.borrow().sends_clients_away {
             let router = Arc::clone(&self.router);
-            self.runtime.spawn(async move { router.send_clients_away() });
+            self.runtime
+                .spawn(async move { router.membership().send_clients_away(&router) });
         }
     }
 

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -53,8 +53,6 @@ pub struct ClusterState {
     pub(super) late_acks: Arc<Mutex<Vec<Acknowledged>>>,
     /// Nodes whose links are crowded, each with the time of the next attempt to send a delayed frame.
     crowded_until: Mutex<HashMap<u64, Instant>>,
-    /// Whether this node has sent its clients away, because it is fenced.
-    pub(super) is_cut_off: AtomicBool,
     busy: AtomicUsize,
     idle: Notify,
 }
@@ -82,7 +80,6 @@ impl ClusterState {
             premature: Mutex::default(),
             late_acks: Arc::default(),
             crowded_until: Mutex::default(),
-            is_cut_off: AtomicBool::new(false),
             busy: AtomicUsize::new(0),
             idle: Notify::new(),
         })

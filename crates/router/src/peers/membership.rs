@@ -3,19 +3,25 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use protocol::{Jid, StreamCondition, StreamError};
-use storage::{LogId, StorageError};
+use storage::{LogId, Storage, StorageError};
 
 use super::{
     Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
 };
-use crate::{Account, ConflictPolicy, Forwarder, Replayer, Router, Session, in_flight::Origins, resync::REVOKED};
+use crate::{
+    Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
+    SessionTable, in_flight::Origins, resync::REVOKED,
+};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
 const PUBLISH_ATTEMPTS: usize = 8;
@@ -51,39 +57,6 @@ impl Router {
     /// Waits until this node is active again.
     pub async fn until_active(&self) {
         self.cluster_state().until_active().await;
-    }
-
-    /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
-    /// clients connect to other nodes.
-    pub async fn on_fenced(self: &Arc<Self>, grace: Duration) {
-        self.storage().accounts().distrust_logins();
-        if tokio::time::timeout(grace, self.until_active()).await.is_err() {
-            self.send_clients_away();
-        }
-    }
-
-    /// Closes all streams of this fenced node, and refuses new ones until it is active again.
-    pub fn send_clients_away(self: &Arc<Self>) {
-        self.cluster_state().is_cut_off.store(true, Ordering::Release);
-        if !self.is_active() {
-            self.session_table.close_all(&cut_off());
-        }
-        let router = Arc::clone(self);
-        tokio::spawn(async move {
-            router.until_active().await;
-            router.cluster_state().is_cut_off.store(false, Ordering::Release);
-        });
-    }
-
-    /// Checks that this node takes new clients.
-    ///
-    /// # Errors
-    /// `system-shutdown` if it is fenced, and has sent its own clients away.
-    pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
-        match self.cluster_state().is_cut_off.load(Ordering::Acquire) && !self.is_active() {
-            true => Err(cut_off()),
-            false => Ok(()),
-        }
     }
 
     /// Handles that a node is dead or no longer a member. Each node informs its own users that the sessions there have
@@ -145,14 +118,14 @@ impl Router {
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
         self.transfers.on_transfer_sources_gone(self, |_| true);
         if let Some(_fence) = fence {
-            self.resync_after_rejoin(joined).await;
+            self.membership.resync_after_rejoin(self, joined).await;
         }
 
         let mut sessions = self.directory().all();
         sessions.retain(|session| !session.has_flag(REVOKED));
         stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
-                match self.publish_again(&session, joined).await {
+                match self.membership.publish_again(&session, joined).await {
                     PublishResult::Published => {
                         self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
@@ -177,10 +150,85 @@ impl Router {
             .spawn(async move { router.replayer.replay_all(&router, joined).await });
     }
 
+    /// Leaves the cluster. `standalone` replaces the peers. Sessions of other nodes are handled as lost.
+    pub async fn leave(self: &Arc<Self>, standalone: Arc<dyn Peers>) {
+        self.cluster_state().replace(standalone);
+        let lost = self.cluster_state().remote_sessions.take(|_| true);
+        self.on_sessions_lost(lost, |_| true).await;
+    }
+
+    /// Waits until all work caused by other nodes is done. For tests, and for a node that drains.
+    pub async fn settled(&self) {
+        self.cluster_state().settled().await;
+    }
+
+    /// Whether all work caused by other nodes is done.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        !self.cluster_state().is_busy()
+    }
+}
+
+/// Closes this node's sessions while it is fenced, and republishes them when it joins a cluster.
+pub struct Membership {
+    storage: Storage,
+    cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    resync: Arc<Resync>,
+    device_hooks: Arc<dyn DeviceHooks>,
+    /// Whether this node has sent its clients away, because it is fenced.
+    is_cut_off: AtomicBool,
+}
+
+impl Membership {
+    pub(crate) fn new(core: &Core, device_hooks: &Arc<dyn DeviceHooks>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            resync: core.resync.clone(),
+            device_hooks: device_hooks.clone(),
+            is_cut_off: AtomicBool::new(false),
+        }
+    }
+
+    /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
+    /// clients connect to other nodes.
+    pub async fn on_fenced(&self, router: &Arc<Router>, grace: Duration) {
+        self.storage.accounts().distrust_logins();
+        if tokio::time::timeout(grace, router.until_active()).await.is_err() {
+            self.send_clients_away(router);
+        }
+    }
+
+    /// Closes all streams of this fenced node, and refuses new ones until it is active again.
+    pub fn send_clients_away(&self, router: &Arc<Router>) {
+        self.is_cut_off.store(true, Ordering::Release);
+        if !self.cluster_state.is_active() {
+            self.session_table.close_all(&cut_off());
+        }
+        let router = router.clone();
+        tokio::spawn(async move {
+            router.until_active().await;
+            router.membership.is_cut_off.store(false, Ordering::Release);
+        });
+    }
+
+    /// Checks that this node takes new clients.
+    ///
+    /// # Errors
+    /// `system-shutdown` if it is fenced, and has sent its own clients away.
+    pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
+        match self.is_cut_off.load(Ordering::Acquire) && !self.cluster_state.is_active() {
+            true => Err(cut_off()),
+            false => Ok(()),
+        }
+    }
+
     /// Retries a resync until it succeeds, or until this node leaves or joins again.
-    async fn resync_after_rejoin(self: &Arc<Self>, joined: u64) {
-        let cx = self.context();
-        while self.cluster_state().is_current(joined) {
+    async fn resync_after_rejoin(&self, router: &Arc<Router>, joined: u64) {
+        let cx = router.context();
+        while self.cluster_state.is_current(joined) {
             match self.resync.run(&cx).await {
                 Ok(()) | Err(StorageError::Closed) => return,
                 Err(error) => {
@@ -196,8 +244,8 @@ impl Router {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
             let entry = session.entry();
-            match self.cluster_state().peers().publish(entry.clone()).await {
-                _ if !self.cluster_state().is_current(joined) => return PublishResult::Superseded,
+            match self.cluster_state.peers().publish(entry.clone()).await {
+                _ if !self.cluster_state.is_current(joined) => return PublishResult::Superseded,
                 Ok(()) => {
                     self.session_table.sync_published(session, &entry).await;
                     return PublishResult::Published;
@@ -223,24 +271,6 @@ impl Router {
             }
         }
         PublishResult::TakenOver
-    }
-
-    /// Leaves the cluster. `standalone` replaces the peers. Sessions of other nodes are handled as lost.
-    pub async fn leave(self: &Arc<Self>, standalone: Arc<dyn Peers>) {
-        self.cluster_state().replace(standalone);
-        let lost = self.cluster_state().remote_sessions.take(|_| true);
-        self.on_sessions_lost(lost, |_| true).await;
-    }
-
-    /// Waits until all work caused by other nodes is done. For tests, and for a node that drains.
-    pub async fn settled(&self) {
-        self.cluster_state().settled().await;
-    }
-
-    /// Whether all work caused by other nodes is done.
-    #[must_use]
-    pub fn is_settled(&self) -> bool {
-        !self.cluster_state().is_busy()
     }
 }
 

@@ -74,6 +74,7 @@ pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
 pub use forwarder::Forwarder;
 pub use lock_message::{LockError, LogCursor};
+pub use membership::Membership;
 pub(crate) use receive::Inbound;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;

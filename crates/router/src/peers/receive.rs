@@ -82,7 +82,7 @@ impl Router {
             Frame::Presence { to, stanza } => self.inbound.on_presence(self, node, &to, stanza).await,
             Frame::Answer { stanza } => {
                 if let Some(stanza) = frame::stanza(node, stanza) {
-                    self.on_answer(&stanza);
+                    self.own_requests.on_answer(&stanza);
                 }
             }
             Frame::StrangerRequest { to, hops, stanza } => {

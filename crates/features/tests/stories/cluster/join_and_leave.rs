@@ -130,11 +130,14 @@ async fn a_fenced_node_closes_its_streams_after_the_grace_period() {
         cluster.fence(1, true);
         assert!(!harness.is_active());
         if is_back {
-            let (_, ()) = tokio::join!(harness.on_fenced(Duration::from_secs(10)), async {
-                cluster.fence(1, false);
-            });
+            let (_, ()) = tokio::join!(
+                harness.membership().on_fenced(&harness, Duration::from_secs(10)),
+                async {
+                    cluster.fence(1, false);
+                }
+            );
         } else {
-            harness.on_fenced(Duration::ZERO).await;
+            harness.membership().on_fenced(&harness, Duration::ZERO).await;
         }
         assert_eq!(romeo.close_error().is_none(), is_back);
     }
