@@ -7,6 +7,7 @@ mod install;
 mod layers;
 mod manual;
 mod metadata;
+mod methods;
 mod names;
 mod package;
 mod run;
@@ -23,7 +24,8 @@ use anyhow::Result;
 const HELP: &str = "\
 cargo xtask run [ARGUMENT]…  download the web client into target/, build the server and run it with these arguments
 cargo xtask verify           check formatting, lints, documentation, dependencies between crates, function names, the
-                             list of XEPs and, if cargo-deny is installed, external dependencies; changes nothing
+                             router's method limit, the list of XEPs and, if cargo-deny is installed, external
+                             dependencies; changes nothing
 cargo xtask fix              apply automatic fixes of lints, and format the code
 cargo xtask xeps             update the list of XEPs in the manual and in the DOAP file
 cargo xtask manual           build the manual, which the console then shows at /manual/

@@ -8,6 +8,7 @@ use crate::command::{self, cargo};
 use crate::install;
 use crate::layers;
 use crate::metadata::Metadata;
+use crate::methods;
 use crate::names;
 use crate::xeps;
 
@@ -24,6 +25,7 @@ pub(crate) fn verify() -> Result<bool> {
     check("format", run("format", &mut cargo(["fmt", "--all", "--", "--check"])))?;
     check("layers", report("layers", &layers::violations(&metadata)))?;
     check("names", report("names", &names::violations()?))?;
+    check("methods", report("methods", &methods::violations()?))?;
     check("xeps", report("xeps", &xeps::violations()?))?;
     check("dependencies", dependencies(&metadata))?;
     check("lints", run("lints", &mut lints(&["--locked", "--", "-D", "warnings"])))?;
