@@ -1,4 +1,4 @@
-//! Delivery of messages: filters of the recipient, and what happens to messages that no session takes.
+//! Delivery of messages: the recipient's stages, and what happens to messages that no session takes.
 //!
 //! | topic | file |
 //! |---|---|

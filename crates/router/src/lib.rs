@@ -1,9 +1,10 @@
 //! Routes stanzas between local clients, services and other nodes, and keeps the table of live sessions.
 //!
-//! This crate knows no SQL, Raft, TLS or HTTP.
+//! This crate knows no SQL, Raft, TLS or HTTP. Its README describes the components.
 //!
 //! | to find | look in |
 //! |---|---|
+//! | assembly | `core_components`, `extensions` |
 //! | stanzas with several recipients | `multicast` |
 //! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
 //! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
@@ -13,7 +14,7 @@
 //! | stanzas that programs send for an account | `on_behalf` |
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
-//! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
+//! | messages: the choice of sessions | `deliver`; copies for other clients: `carbons` |
 //! | contacts and strangers | `trust` |
 //! | author, recipient and visible text, for all content barriers | `view`; requested events and results: `solicited` |
 //! | rules and hooks | `policy`; for PubSub notifications: `published` |
@@ -25,7 +26,7 @@
 //! | presence | `presence` |
 //! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
 //! | stanzas for one session | `inbox`; messages that do not fit into it: `inbox_overflow`; time of late ones: `delay` |
-//! | start and end of a session | `bind`, `session_end` |
+//! | start and end of a session | `bind`, `session_end`; validity of its login: `access` |
 //! | keeping in-memory copies in line with the database | `resync` |
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |

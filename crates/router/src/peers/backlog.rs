@@ -202,7 +202,8 @@ impl Replayer {
             let session = session.clone();
             async move {
                 if !router.replayer.replay_if_written(&router, node, row, &session).await {
-                    // Not through `ClusterState::spawn`: this task waits for other nodes, so `Router::settled` must not wait for it.
+                    // Not through `ClusterState::spawn`: this task waits for other nodes, so `Router::settled` must not
+                    // wait for it.
                     tokio::spawn(async move { router.replayer.retry_fetch(&router, node, row, &session).await });
                 }
             }
