@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use auth::{PepperReply, TokenPepper};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::{SealError, Sealing, SecretKey};
@@ -38,6 +38,17 @@ impl KeyPepper {
         }
     }
 
+    /// Returns `false` while the database needs a key that this server lacks.
+    #[must_use]
+    pub fn is_available(&self) -> bool {
+        !matches!(*self.state.lock(), State::Missing)
+    }
+
+    /// The pepper for login tokens. `None` if this server lacks the key.
+    pub fn get(&self) -> BoxFuture<'_, Option<[u8; 32]>> {
+        self.derive(PURPOSE)
+    }
+
     /// Records the result of a search for the key. While the key is missing, this server offers no tokens.
     pub(crate) fn record(&self, found: &Result<Option<SecretKey>, SealError>) {
         *self.state.lock() = match found {
@@ -66,22 +77,11 @@ impl KeyPepper {
     }
 }
 
-impl TokenPepper for KeyPepper {
-    fn is_available(&self) -> bool {
-        !matches!(*self.state.lock(), State::Missing)
-    }
-
-    fn get(&self) -> PepperReply<'_> {
-        self.derive(PURPOSE)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::ready;
 
     use crate::{KeyId, KeyStore};
-    use futures_util::future::BoxFuture;
     use storage::{Options, Storage};
     use text::Text;
 

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use ::cluster::Caches;
 use antispam::Antispam;
 use anyhow::Context;
-use auth::Authenticator;
+use auth::{Authenticator, PepperReply, TokenPepper};
+use certificates::{Authorities, CertificateManager, Origins};
+use config::Configuration;
 use features::{LiveSettings, RoomArchives};
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
 use router::Router;
+use setting::Current;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
 use web::Bosh;
 
@@ -18,9 +21,6 @@ use crate::{
     statistics::MessageCounts,
     wiring,
 };
-use certificates::{Authorities, CertificateManager, Origins};
-use config::Configuration;
-use setting::Current;
 
 /// Application protocol of streams between servers with direct TLS (XEP-0368 §2.2).
 const SERVER_ALPN: &[u8] = b"xmpp-server";
@@ -67,7 +67,7 @@ impl Xmpp {
         let authorities = Authorities::read(&configuration.config.tls)?;
         let tls = TlsServer::new(&certificates, authorities.for_clients, &settings.read())?;
 
-        let token_pepper = Arc::new(store.token_pepper.clone());
+        let token_pepper = Arc::new(LoginPepper(store.token_pepper.clone()));
         let authenticator = wiring::authenticator(&store.storage, settings, Some(token_pepper)).await?;
         let sources = wiring::sources(
             &configuration.config,
@@ -198,4 +198,17 @@ fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Cert
         server: TlsServer::new(certificates, anchors.clone(), &server)?,
         client: TlsClient::new(anchors, InvalidCertificate::Report, timeout)?,
     })
+}
+
+/// Supplies the authenticator with the pepper derived from the encryption key.
+struct LoginPepper(sealing::KeyPepper);
+
+impl TokenPepper for LoginPepper {
+    fn is_available(&self) -> bool {
+        self.0.is_available()
+    }
+
+    fn get(&self) -> PepperReply<'_> {
+        self.0.get()
+    }
 }

@@ -10,13 +10,17 @@ use std::{
     time::Duration,
 };
 
-use auth::{Authenticated, Authenticator, ConnectionInfo, LoginKind, Step, SystemRandom, TokenRequest, TokenUse};
+use auth::{
+    Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperReply, Step, SystemRandom, TokenPepper,
+    TokenRequest, TokenUse,
+};
 use protocol::sasl::{hashed_token, scram};
 use sealing::{KeyFile, KeyPepper, Sealing};
 use setting::{Value, Values};
 use sources::{SourceConfig, SourceReport, Sources};
 use storage::{Account, Clock, HostId, Options, Storage, SystemClock};
 use testkit::server::Server;
+
 pub(crate) use testkit::server::{HOST, PASSWORD};
 
 pub(crate) const REFUSED: &str = "not-authorized";
@@ -62,7 +66,7 @@ impl World {
             iterations: 20,
             ..auth::Settings::default()
         };
-        let pepper = Arc::new(KeyPepper::new(sealing(&storage)));
+        let pepper = Arc::new(LoginPepper(KeyPepper::new(sealing(&storage))));
         let authenticator = Authenticator::new(
             storage.clone(),
             settings,
@@ -336,4 +340,17 @@ pub(crate) fn left_out(report: &SourceReport, name: &str) -> String {
         .unwrap_or_else(|| panic!("{name} is not left out: {report:?}"))
         .why
         .to_string()
+}
+
+/// Supplies the authenticator with the pepper derived from the encryption key.
+struct LoginPepper(KeyPepper);
+
+impl TokenPepper for LoginPepper {
+    fn is_available(&self) -> bool {
+        self.0.is_available()
+    }
+
+    fn get(&self) -> PepperReply<'_> {
+        self.0.get()
+    }
 }
