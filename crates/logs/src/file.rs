@@ -9,10 +9,10 @@ use std::{
 };
 
 use jiff::Timestamp;
-use ops::server::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 use serde_json::{Map, Value};
 
 use super::line::{LineFilter, LineText};
+use crate::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 
 /// Standard error of this process (Linux).
 const STANDARD_ERROR: &str = "/proc/self/fd/2";

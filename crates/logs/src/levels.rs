@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use ops::server::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel};
 use text::{Text, text};
 use tokio::time::Instant;
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
+
+use crate::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel};
 
 /// Configured log levels with temporary changes.
 pub(super) struct Levels {

@@ -7,10 +7,12 @@
 //! | the latest lines, for the console | `ring`; older ones, if there is a log file: `file` |
 //! | text of a line, and the filter | `line` |
 //! | log levels | `levels` |
+//! | request and response types | `query` |
 
 mod file;
 mod levels;
 mod line;
+mod query;
 mod ring;
 
 use std::{
@@ -24,8 +26,11 @@ use std::{
 };
 
 use levels::Levels;
-use ops::server::{LogFilter, LogLevelChange, LogPage};
 use parking_lot::Mutex;
+pub use query::{
+    LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, SWITCHED_LEVELS_MAX,
+    SwitchedLevel, is_log_target,
+};
 use ring::Ring;
 use text::{Text, quoted, text};
 use tokio::sync::Notify;
@@ -107,7 +112,7 @@ impl Logs {
     /// A clause for the administrator, if the part or the level is not known.
     pub fn switch(&self, params: &LogLevelChange) -> Result<(), Text> {
         // Requests from other servers must be checked here, too.
-        if !ops::server::is_log_target(&params.target) {
+        if !is_log_target(&params.target) {
             return Err(text!("it has no part {part}", part = quoted(&params.target)));
         }
         let mut levels = self.levels.lock();

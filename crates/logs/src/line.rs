@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ops::server::{LogFilter, LogLine};
+use crate::{LogFilter, LogLine};
 
 /// Maximum bytes of a line; longer ones are cut.
 const LINE_BYTES_MAX: usize = 2_000;

@@ -7,7 +7,6 @@ use std::{
 };
 
 use jiff::Timestamp;
-use ops::server::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 use parking_lot::Mutex;
 use tracing::{
     Event, Level, Metadata, Subscriber,
@@ -16,6 +15,7 @@ use tracing::{
 use tracing_subscriber::{Layer, layer::Context};
 
 use super::line::{LineFilter, LineText};
+use crate::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 
 /// Maximum number of lines: with the maximum length of a line that is 4 MB.
 const LINES_MAX: usize = 2_000;

@@ -26,6 +26,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("events", Layer(0)),
     ("limits", Layer(0)),
     ("jobs", Layer(0)),
+    ("logs", Layer(0)),
     ("mail", Layer(1)),
     ("transport", Layer(1)),
     ("storage", Layer(1)),
@@ -55,7 +56,6 @@ const POSITIONS: &[(&str, Position)] = &[
     ("console", Layer(6)),
     ("api", Layer(6)),
     ("adhoc", Layer(6)),
-    ("logs", Layer(6)),
     ("cli", Layer(7)),
     ("config", Layer(8)),
     ("certificates", Layer(9)),
@@ -86,7 +86,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("axum", &["web", "console", "api", "certificates"]),
     (
         "utoipa",
-        &["setting", "events", "sources", "integrations", "ops", "api"],
+        &["setting", "events", "logs", "sources", "integrations", "ops", "api"],
     ),
 ];
 

@@ -137,7 +137,7 @@ async fn switch(request: PageRequest) -> Answer {
     let server = request.call(FindNode { node }).await?;
     let level = match form.raw("level") {
         "as-configured" => Ok(None),
-        name => name.parse().map(Some),
+        name => name.parse::<LogLevel>().map_err(OpsError::Field).map(Some),
     };
     let switched = match level {
         Ok(level) => {
@@ -247,7 +247,7 @@ impl Links {
 pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     let (level, error) = match query.raw("level") {
         "" => (None, None),
-        name => match name.parse() {
+        name => match name.parse::<LogLevel>().map_err(OpsError::Field) {
             Ok(level) => (Some(level), None),
             Err(error) => (None, Some(translate_message(&error))),
         },

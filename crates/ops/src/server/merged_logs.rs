@@ -293,7 +293,11 @@ impl Operation for ListLogLines {
         let request = ReadLogs {
             node: self.node,
             filter: LogFilter {
-                level: self.level.map(|name| name.parse()).transpose()?,
+                level: self
+                    .level
+                    .map(|name| name.parse())
+                    .transpose()
+                    .map_err(OpsError::Field)?,
                 target: self.part,
                 text: self.text,
                 limit: self.limit.unwrap_or(50).clamp(1, LOG_PAGE_MAX),
