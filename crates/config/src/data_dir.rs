@@ -220,9 +220,3 @@ fn holder(file: &mut File) -> Option<String> {
     file.take(64).read_to_string(&mut text).ok()?;
     Some(text).filter(|text| !text.is_empty())
 }
-
-impl From<DataDirError> for cli::Failure {
-    fn from(error: DataDirError) -> Self {
-        Self::Operation(error.to_string())
-    }
-}

@@ -77,7 +77,9 @@ fn main() -> ExitCode {
 /// `hearth run`
 fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let configuration = invocation.configuration()?;
-    DataDir::new(&configuration.config.data_dir).become_owner()?;
+    DataDir::new(&configuration.config.data_dir)
+        .become_owner()
+        .map_err(anyhow::Error::from)?;
     let log = &configuration.config.log;
     let logs = Arc::new(Logs::start(&log.format, &log.level).context("logging cannot be started")?);
     let metrics = Exporter::install().context("metrics cannot be started")?;

@@ -215,7 +215,9 @@ pub(super) fn is_secret_reader() -> bool {
 
 /// Runs in that process: prints the secret, or nothing if there is none.
 pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Failure> {
-    DataDir::new(&configuration.config.data_dir).become_owner()?;
+    DataDir::new(&configuration.config.data_dir)
+        .become_owner()
+        .map_err(anyhow::Error::from)?;
     let settings = checks::stored_settings(configuration).await;
     let settings = settings.context("the database cannot be read")?;
     print!(

@@ -107,7 +107,9 @@ impl Invocation {
     }
 
     pub(crate) fn configuration(&self) -> Result<Configuration, Failure> {
-        Ok(self.sources.load(&crate::properties::catalogue())?)
+        self.sources
+            .load(&crate::properties::catalogue())
+            .map_err(|problems| Failure::Usage(problems.to_string()))
     }
 }
 
@@ -139,7 +141,8 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
         Err(problems) if matches!(command, Command::Check) => {
             return Err(checks::invalid_configuration(&problems, output));
         }
-        loaded => loaded?,
+        Err(problems) => return Err(Failure::Usage(problems.to_string())),
+        Ok(configuration) => configuration,
     };
     let logs = Logs::start("human", "warn").context("logging cannot be started")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -161,7 +164,9 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     match &command {
         Command::Check => {
             // The check has to see what the server's user sees.
-            DataDir::new(&configuration.config.data_dir).become_owner()?;
+            DataDir::new(&configuration.config.data_dir)
+                .become_owner()
+                .map_err(anyhow::Error::from)?;
             return checks::run(configuration, output).await;
         }
         Command::Health => return health::run(&configuration.config, output).await,

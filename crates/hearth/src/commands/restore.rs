@@ -63,15 +63,15 @@ pub(super) async fn run(
     let made_at = backup.info().created_at;
     let made = time_text(made_at);
     let data_dir = DataDir::new(&config.data_dir);
-    data_dir.become_owner()?;
-    data_dir.create()?;
-    if data_dir.lock_for_command()?.is_none() {
+    data_dir.become_owner().map_err(anyhow::Error::from)?;
+    data_dir.create().map_err(anyhow::Error::from)?;
+    if data_dir.lock_for_command().map_err(anyhow::Error::from)?.is_none() {
         let holder = data_dir.holder().unwrap_or_default();
         return Err(Failure::Operation(format!(
             "a server runs here ({holder}): stop it first"
         )));
     }
-    let _lock = data_dir.lock_for_server().await?;
+    let _lock = data_dir.lock_for_server().await.map_err(anyhow::Error::from)?;
     if options.replace {
         options.confirmation.require(&format!(
             "Delete all data in the database {} and replace it with the backup of {made}?",
