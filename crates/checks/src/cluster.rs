@@ -1,20 +1,19 @@
 //! Checks whether this server can join its cluster.
 
-use cluster::link::free_port;
+use cluster::link::{LinkSettings, free_port};
 use ops::cluster::{Cluster, NodeState};
 use text::{StaticText, text};
 
 use super::Finding;
-use config::Config;
 
 const SUBJECT: StaticText = StaticText("cluster");
 
 /// Reports the running server's cluster status, or checks that a cluster port is free. `None` if clustering is off.
-pub(super) fn check(config: &Config, is_enabled: bool, running: Option<&Cluster>) -> Option<Finding> {
+pub(super) fn check(links: &LinkSettings, is_enabled: bool, running: Option<&Cluster>) -> Option<Finding> {
     match running {
         _ if !is_enabled => None,
         Some(status) => Some(member_status(status)),
-        None => Some(port(config)),
+        None => Some(port(links)),
     }
 }
 
@@ -39,9 +38,12 @@ fn member_status(status: &Cluster) -> Finding {
     Finding::error(SUBJECT, message, advice)
 }
 
-fn port(config: &Config) -> Finding {
-    let ports = &config.cluster.ports;
-    match free_port(&config.link_settings()) {
+fn port(links: &LinkSettings) -> Finding {
+    let ports = match (links.ports.start(), links.ports.end()) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    };
+    match free_port(links) {
         Ok(port) => Finding::ok(SUBJECT, text!("port {port} of {ports} (cluster.ports) is free")),
         Err(error) => Finding::error(
             SUBJECT,
@@ -79,23 +81,20 @@ mod tests {
         }
     }
 
-    fn on_port(port: u16) -> Config {
-        Config {
-            cluster: config::Cluster {
-                ports: port.to_string().parse().unwrap(),
-                interfaces: vec!["127.0.0.1".to_owned()],
-                ..config::Cluster::default()
-            },
-            ..Config::default()
+    fn on_port(port: u16) -> LinkSettings {
+        LinkSettings {
+            ports: port..=port,
+            interfaces: vec!["127.0.0.1".to_owned()],
+            ..LinkSettings::default()
         }
     }
 
     #[test]
     fn a_taken_port_is_an_error_only_where_it_is_needed() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = on_port(taken.local_addr().unwrap().port());
-        assert_eq!(check(&config, false, None), None);
-        let finding = check(&config, true, None).unwrap();
+        let links = on_port(taken.local_addr().unwrap().port());
+        assert_eq!(check(&links, false, None), None);
+        let finding = check(&links, true, None).unwrap();
         assert_eq!(finding.level, Level::Error);
         let message = finding.message.to_string();
         assert!(message.starts_with("no port free in "), "{message}");
@@ -105,14 +104,14 @@ mod tests {
     #[test]
     fn a_running_server_reports_its_status_and_may_use_its_own_port() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = on_port(taken.local_addr().unwrap().port());
+        let links = on_port(taken.local_addr().unwrap().port());
         for (status, level) in [
             (status(NodeState::Member, None), Level::Ok),
             (status(NodeState::Joining, None), Level::Error),
             (status(NodeState::Alone, Some("no port free")), Level::Error),
             (status(NodeState::Member, Some("the database is away")), Level::Error),
         ] {
-            let finding = check(&config, true, Some(&status)).unwrap();
+            let finding = check(&links, true, Some(&status)).unwrap();
             assert_eq!(finding.level, level, "{}", finding.message);
         }
     }

@@ -8,11 +8,10 @@ use std::net::SocketAddr;
 
 use muc::Creation;
 use protocol::xep::external_services::ExternalService;
+use setting::Values;
 use text::{StaticText, Text, text};
 
-use super::{Finding, dns::is_private, reach::srv_target};
-use config::Config;
-use setting::Values;
+use super::{Finding, Listeners, dns::is_private, reach::srv_target};
 
 const SUBJECT: StaticText = StaticText("compliance");
 
@@ -46,7 +45,7 @@ impl Settings {
     }
 }
 
-pub(super) async fn check(config: &Config, settings: &Settings, domains: &[String]) -> Vec<Finding> {
+pub(super) async fn check(listeners: &Listeners, settings: &Settings, domains: &[String]) -> Vec<Finding> {
     // The tester cannot reach private names. They count only as long as there are no others.
     let has_public = domains.iter().any(|domain| !is_private(domain));
     let mut hosts = Vec::new();
@@ -54,15 +53,15 @@ pub(super) async fn check(config: &Config, settings: &Settings, domains: &[Strin
         let has_record = has_public && srv_target("_xmpps-client._tcp", domain).await.is_some();
         hosts.push((domain.as_str(), has_record));
     }
-    evaluate(config, settings, &hosts)
+    evaluate(listeners, settings, &hosts)
 }
 
 /// `hosts` has each domain, and whether it has an SRV record for direct TLS.
-fn evaluate(config: &Config, settings: &Settings, hosts: &[(&str, bool)]) -> Vec<Finding> {
-    let (mut counted, mut informational) = (counted(config, settings), informational(config, settings));
+fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) -> Vec<Finding> {
+    let (mut counted, mut informational) = (counted(listeners, settings), informational(listeners, settings));
     for (domain, has_record) in hosts {
-        counted.push(("XEP-0368 (direct TLS)", direct_tls(config, domain, *has_record)));
-        informational.push(("XEP-0156 (host-meta)", host_meta(config, settings, domain)));
+        counted.push(("XEP-0368 (direct TLS)", direct_tls(listeners, domain, *has_record)));
+        informational.push(("XEP-0156 (host-meta)", host_meta(listeners, settings, domain)));
     }
     let no_login =
         login(settings).map(|cure| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), cure));
@@ -82,7 +81,7 @@ fn evaluate(config: &Config, settings: &Settings, hosts: &[(&str, bool)]) -> Vec
     findings
 }
 
-fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
+fn counted(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let calls = &settings.features.external_services;
     let has_stun = calls.servers.iter().any(|server| !server.is_relay());
     let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
@@ -95,10 +94,7 @@ fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
     let room_archive = turn_on("muc.default_archived", settings.muc.defaults.is_archived);
     vec![
         ("XEP-0045 (MUC)", rooms(settings)),
-        (
-            "XEP-0065 (SOCKS5 proxy)",
-            config.proxy65.listen.is_empty().then_some(proxy),
-        ),
+        ("XEP-0065 (SOCKS5 proxy)", listeners.proxy65.is_empty().then_some(proxy)),
         ("XEP-0153 (MUC avatars)", new_room(settings)),
         ("XEP-0215 (STUN)", (!has_stun).then(|| setup.clone())),
         ("XEP-0215 (TURN)", (!has_turn).then_some(setup)),
@@ -111,7 +107,7 @@ fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
     ]
 }
 
-fn informational(config: &Config, settings: &Settings) -> Vec<Test> {
+fn informational(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let can_register = settings.c2s.is_registration_open || settings.c2s.accepts_invitations;
     let abuse = text!("add a contact address for abuse reports (contacts.abuse), such as mailto:abuse@example.org");
     vec![
@@ -123,7 +119,7 @@ fn informational(config: &Config, settings: &Settings) -> Vec<Test> {
             "XEP-0157 (abuse contact)",
             settings.features.contacts.abuse.is_empty().then_some(abuse),
         ),
-        ("XEP-0363 (CORS)", upload(config, settings)),
+        ("XEP-0363 (CORS)", upload(listeners, settings)),
     ]
 }
 
@@ -152,24 +148,24 @@ fn new_room(settings: &Settings) -> Option<Text> {
     rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(cure))
 }
 
-fn upload(config: &Config, settings: &Settings) -> Option<Text> {
+fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let (files, (bytes, media_type)) = (&settings.files, UPLOAD);
     let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
     let limits = text!("allow {media_type} uploads of {bytes} bytes: check files.types and the upload limits");
     let cure = turn_on("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
-    cure.or_else(|| web_listener(config, settings))
+    cure.or_else(|| web_listener(listeners, settings))
 }
 
 /// With a public address, a proxy may be in front of a local listener.
-fn web_listener(config: &Config, settings: &Settings) -> Option<Text> {
-    let is_reachable = !settings.http.public_url.is_empty() || public_ports(&config.http.tls_listen).next().is_some();
+fn web_listener(listeners: &Listeners, settings: &Settings) -> Option<Text> {
+    let is_reachable = !settings.http.public_url.is_empty() || public_ports(&listeners.http_tls).next().is_some();
     (!is_reachable).then(|| {
         text!("make HTTPS reachable: set http.tls_listen = [\"0.0.0.0:7443\", \"[::]:7443\"] in the configuration file")
     })
 }
 
-fn direct_tls(config: &Config, domain: &str, has_record: bool) -> Option<Text> {
-    match config.c2s.tls_listen.first().map(SocketAddr::port) {
+fn direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<Text> {
+    match listeners.c2s_tls.first().map(SocketAddr::port) {
         None => Some(text!(
             "turn on direct TLS: set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
         )),
@@ -182,11 +178,11 @@ fn direct_tls(config: &Config, domain: &str, has_record: bool) -> Option<Text> {
 }
 
 /// The tester reads host-meta at the default ports of the domain itself, and tries BOSH without an origin.
-fn host_meta(config: &Config, settings: &Settings, domain: &str) -> Option<Text> {
+fn host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option<Text> {
     let public_url = settings.http.public_url.trim_end_matches(":443");
     let is_served = match public_url.strip_prefix("https://") {
         Some(name) if name.eq_ignore_ascii_case(domain) => true,
-        _ => public_ports(&config.http.tls_listen).any(|port| port == 443),
+        _ => public_ports(&listeners.http_tls).any(|port| port == 443),
     };
     if !is_served {
         return Some(text!(
@@ -207,13 +203,17 @@ mod tests {
     use super::*;
     use crate::Level;
 
-    type Change = fn(&mut Config, &mut Settings);
+    type Change = fn(&mut Listeners, &mut Settings);
 
     /// The findings that are not fine, for a change of settings that pass all tests.
     fn missed(change: Change, has_record: bool) -> Vec<String> {
-        let (mut config, mut settings) = (Config::default(), Settings::default());
-        config.proxy65.listen = vec![([0, 0, 0, 0], 7777).into()];
-        config.http.tls_listen = vec![([0, 0, 0, 0], 443).into()];
+        let mut listeners = Listeners {
+            c2s_tls: vec![([127, 0, 0, 1], 5223).into()],
+            proxy65: vec![([0, 0, 0, 0], 7777).into()],
+            http_tls: vec![([0, 0, 0, 0], 443).into()],
+            ..Listeners::default()
+        };
+        let mut settings = Settings::default();
         settings.features.contacts.abuse = vec!["mailto:abuse@example.org".to_owned()];
         let calls = &mut settings.features.external_services;
         calls.servers = ["stun:example.org", "turn:example.org"]
@@ -221,8 +221,8 @@ mod tests {
             .flat_map(|uri| uri.parse())
             .collect();
         calls.secret = Some("north".to_owned());
-        change(&mut config, &mut settings);
-        let findings = evaluate(&config, &settings, &[("example.org", has_record)]);
+        change(&mut listeners, &mut settings);
+        let findings = evaluate(&listeners, &settings, &[("example.org", has_record)]);
         let missed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
         missed
             .map(|finding| format!("{}: {}", finding.message, finding.advice.expect("each has a cure")))
@@ -234,10 +234,10 @@ mod tests {
         assert_eq!(missed(|_, _| {}, true), [""; 0]);
         assert!(missed(|_, _| {}, false)[0].contains("record _xmpps-client._tcp.example.org. SRV 0 5 5223"));
         let table: [(Change, &[&str], &str); 16] = [
-            (|c, _| c.proxy65.listen.clear(), &["0065"], "proxy65.listen"),
-            (|c, _| c.c2s.tls_listen.clear(), &["0368"], "c2s.tls_listen"),
-            (|c, _| c.http.tls_listen[0].set_port(7443), &["0156"], "port 443"),
-            (|c, _| c.http.tls_listen.clear(), &["CORS", "0156"], "http.tls_listen"),
+            (|c, _| c.proxy65.clear(), &["0065"], "proxy65.listen"),
+            (|c, _| c.c2s_tls.clear(), &["0368"], "c2s.tls_listen"),
+            (|c, _| c.http_tls[0].set_port(7443), &["0156"], "port 443"),
+            (|c, _| c.http_tls.clear(), &["CORS", "0156"], "http.tls_listen"),
             (|_, s| s.http.origins.push(String::new()), &["0156"], "http.origins"),
             (
                 |_, s| s.features.external_services.servers.clear(),

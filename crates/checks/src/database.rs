@@ -1,18 +1,16 @@
 //! Checks whether the database can be reached, and whether this version can use its tables.
 
-use sealing::{KeyStore as _, SealError};
 use std::time::Duration;
 
+use ::certificates::OrderedCertificates;
 use ops::{certificates::AcmeSettings, cluster::CLUSTER_ENABLED};
-use setting::Value;
-use storage::{Inspection, Storage, StorageError};
+use sealing::{KeyStore as _, SealError};
+use setting::{Value, Values};
+use storage::{Inspection, Options, Storage, StorageError};
 use text::{StaticText, Text, Translatable, text};
 use tokio::net::TcpStream;
 
-use super::{Finding, will_be_created};
-use ::certificates::OrderedCertificates;
-use config::{Config, Configuration, mask_url};
-use setting::Values;
+use super::{Database, Deployment, Finding, will_be_created};
 
 const SUBJECT: StaticText = StaticText("database");
 
@@ -34,28 +32,28 @@ pub(super) struct Found {
     pub(super) findings: Vec<Finding>,
 }
 
-pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Found {
-    let config = &configuration.config;
-    let shown = mask_url(&config.database.url);
+pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
+    let options = &deployment.database.options;
+    let shown = deployment.database.redacted_url.clone();
     // Result for a database that cannot be read.
     let only = |finding| Found {
-        domains: config.domains.clone(),
-        is_clustered: is_clustering_pinned_on(configuration),
+        domains: deployment.domains.clone(),
+        is_clustered: is_clustering_pinned_on(deployment),
         ordered: OrderedCertificates::default(),
         settings: None,
         findings: vec![finding],
     };
-    if let Some(path) = config.database.missing_file() {
+    if let Some(path) = &deployment.database.missing_file {
         return only(will_be_created(SUBJECT, path));
     }
-    if let Some(why) = unreachable(config).await {
+    if let Some(why) = unreachable(options).await {
         let advice = text!(
             "check that the address is correct, and that the database is running and accepts connections \
                  from other machines"
         );
         return only(Finding::error(SUBJECT, why, advice));
     }
-    match tokio::time::timeout(TIMEOUT, open(configuration)).await {
+    match tokio::time::timeout(TIMEOUT, open(deployment)).await {
         Ok(Ok(Tables::ReadOnly(error))) => only(Finding::error(
             SUBJECT,
             text!("{shown} answers, but cannot be written to: {error}"),
@@ -75,7 +73,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
             ),
             text!("back up the database before starting the server, so that you can roll back"),
         )),
-        Ok(Ok(Tables::Current(contents))) => current(configuration, &shown, contents),
+        Ok(Ok(Tables::Current(contents))) => current(deployment, &shown, contents),
         Ok(Err(StorageError::Schema(why))) => only(Finding::error(
             SUBJECT,
             why.text(),
@@ -106,14 +104,14 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
 ///
 /// # Errors
 /// The error of `result`, in words for the operator.
-pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyhow::Result<T> {
+pub async fn opened<T>(options: &Options, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),
         Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("the database cannot be opened")),
         Err(error) => error,
     };
     let unreachable = if error.is_transient() {
-        unreachable(config).await
+        unreachable(options).await
     } else {
         None
     };
@@ -123,14 +121,14 @@ pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyh
 
 /// Waits until the database server accepts connections, for `database.wait_secs` at most. Opening it reports any error
 /// that remains.
-pub async fn wait_for_database(config: &Config) {
+pub async fn wait_for_database(database: &Database) {
     const RETRY_DELAY: Duration = Duration::from_secs(1);
-    if config.database.addresses().is_empty() || config.database.wait.is_zero() {
+    if database.options.addresses().is_empty() || database.wait.is_zero() {
         return;
     }
     let waiting = async {
         let mut logged = String::new();
-        while let Some(why) = unavailable(config).await {
+        while let Some(why) = unavailable(&database.options).await {
             if why != logged {
                 tracing::warn!("waiting for the database: {why}");
                 logged = why;
@@ -138,21 +136,21 @@ pub async fn wait_for_database(config: &Config) {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     };
-    let _ = tokio::time::timeout(config.database.wait, waiting).await;
+    let _ = tokio::time::timeout(database.wait, waiting).await;
 }
 
 /// Reason if the database cannot be used now, but may be later.
-async fn unavailable(config: &Config) -> Option<String> {
-    if let Some(why) = unreachable(config).await {
+async fn unavailable(options: &Options) -> Option<String> {
+    if let Some(why) = unreachable(options).await {
         return Some(why.to_string());
     }
-    let error = Storage::inspect(&config.storage_options()).await.err()?;
+    let error = Storage::inspect(options).await.err()?;
     error.is_transient().then(|| error.to_string())
 }
 
 /// Reason if nothing accepts TCP connections at any address of the database.
-async fn unreachable(config: &Config) -> Option<Text> {
-    let addresses = config.database.addresses();
+async fn unreachable(options: &Options) -> Option<Text> {
+    let addresses = options.addresses();
     let connecting = addresses.iter().map(|address| Box::pin(TcpStream::connect(address)));
     let any = futures_util::future::select_ok(Some(connecting).filter(|_| !addresses.is_empty())?);
     let why = match tokio::time::timeout(CONNECT_TIMEOUT, any).await {
@@ -163,7 +161,7 @@ async fn unreachable(config: &Config) -> Option<Text> {
     Some(text!("no response from {place}: {why}", place = addresses.join(", ")))
 }
 
-fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Found {
+fn current(deployment: &Deployment, shown: &str, contents: Contents) -> Found {
     let Contents {
         hosts,
         accounts,
@@ -172,15 +170,15 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
         settings,
     } = contents;
     let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} answers; accounts: {accounts}"))];
-    findings.extend(hosts_differ(configuration, &hosts));
+    findings.extend(hosts_differ(deployment, &hosts));
     findings.extend(secret_findings);
     findings.extend(
         settings
             .as_ref()
-            .and_then(|settings| challenges_unanswered(configuration, settings)),
+            .and_then(|settings| challenges_unanswered(deployment, settings)),
     );
     let domains = if hosts.is_empty() {
-        configuration.config.domains.clone()
+        deployment.domains.clone()
     } else {
         hosts
     };
@@ -195,9 +193,11 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
     }
 }
 
-fn is_clustering_pinned_on(configuration: &Configuration) -> bool {
-    let mut pins = configuration.pins.iter();
-    pins.any(|pin| pin.name == CLUSTER_ENABLED && pin.value == Value::Bool(true))
+fn is_clustering_pinned_on(deployment: &Deployment) -> bool {
+    deployment
+        .pins
+        .get(CLUSTER_ENABLED)
+        .is_some_and(|pin| pin.value == Value::Bool(true))
 }
 
 /// State of the database's tables.
@@ -219,24 +219,24 @@ struct Contents {
     settings: Option<Values>,
 }
 
-async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
-    let options = configuration.config.storage_options();
-    let inspection = Storage::inspect(&options).await?;
+async fn open(deployment: &Deployment) -> Result<Tables, StorageError> {
+    let options = &deployment.database.options;
+    let inspection = Storage::inspect(options).await?;
     if let Some(error) = inspection.write_error {
         return Ok(Tables::ReadOnly(error));
     }
     if inspection.found < inspection.known {
         return Ok(Tables::Older(inspection));
     }
-    let storage = Storage::open(&options).await?;
+    let storage = Storage::open(options).await?;
     let hosts = storage.hosts().list().await?;
     let mut accounts = 0;
     for host in &hosts {
         accounts += storage.accounts().count(host.id).await?;
     }
-    let settings = settings(configuration, &storage).await;
+    let settings = settings(deployment, &storage).await;
     let ordered = OrderedCertificates::read(&storage).await?;
-    let secret_findings = secret_findings(configuration, &storage).await;
+    let secret_findings = secret_findings(deployment, &storage).await;
     storage.close().await?;
     let hosts = hosts.into_iter().map(|host| host.domain).collect();
     Ok(Tables::Current(Contents {
@@ -249,15 +249,15 @@ async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
 }
 
 /// The current settings. `None` if the database fails now: other findings report that.
-async fn settings(configuration: &Configuration, storage: &Storage) -> Option<Values> {
-    let sealing = configuration.config.key_file().sealing(storage);
-    let (properties, _) = configuration.properties(storage, &sealing);
+async fn settings(deployment: &Deployment, storage: &Storage) -> Option<Values> {
+    let sealing = deployment.key.sealing(storage);
+    let properties = deployment.properties(storage, &sealing);
     properties.values().await.ok()
 }
 
 /// Warns if certificates are ordered, but this server does not listen for the authority's challenges.
-fn challenges_unanswered(configuration: &Configuration, settings: &Values) -> Option<Finding> {
-    if !configuration.config.acme.listen.is_empty() || !settings.read::<AcmeSettings>().is_enabled {
+fn challenges_unanswered(deployment: &Deployment, settings: &Values) -> Option<Finding> {
+    if !deployment.listeners.acme.is_empty() || !settings.read::<AcmeSettings>().is_enabled {
         return None;
     }
     Some(Finding::warning(
@@ -271,9 +271,9 @@ fn challenges_unanswered(configuration: &Configuration, settings: &Values) -> Op
 }
 
 /// Checks whether this server has the key for secrets, and whether it decrypts them.
-async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Vec<Finding> {
+async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Finding> {
     const SUBJECT: StaticText = StaticText("secrets");
-    let key = configuration.config.key_file();
+    let key = &deployment.key;
     let sealing = key.sealing(storage);
     let advice = text!(
         "until this is fixed, the defaults apply, and administrators with a second factor can log in only with a \
@@ -296,7 +296,7 @@ async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Ve
         );
         return vec![Finding::error(SUBJECT, why, advice)];
     }
-    let (properties, _) = configuration.properties(storage, &sealing);
+    let properties = deployment.properties(storage, &sealing);
     let held = properties.effective_values().await.unwrap_or_default();
     let problems = held
         .iter()
@@ -314,9 +314,14 @@ async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Ve
     findings
 }
 
-fn hosts_differ(configuration: &Configuration, hosts: &[String]) -> Option<Finding> {
-    let missing: Vec<&str> = configuration.missing_hosts(hosts).collect();
-    if hosts.is_empty() || missing.is_empty() {
+fn hosts_differ(deployment: &Deployment, hosts: &[String]) -> Option<Finding> {
+    let missing: Vec<&str> = deployment
+        .domains
+        .iter()
+        .filter(|domain| !hosts.contains(domain))
+        .map(String::as_str)
+        .collect();
+    if !deployment.has_explicit_domains || hosts.is_empty() || missing.is_empty() {
         return None;
     }
     let message = text!(

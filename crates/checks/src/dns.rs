@@ -11,8 +11,7 @@ use hickory_resolver::{
 };
 use text::{StaticText, Text, text};
 
-use super::{Finding, Level};
-use config::Config;
+use super::{Finding, Level, Listeners};
 
 const SUBJECT: StaticText = StaticText("DNS");
 
@@ -32,28 +31,28 @@ struct Service<'a> {
 /// Services with STARTTLS and with direct TLS, for the same peers.
 type Services<'a> = [Service<'a>; 2];
 
-pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
+pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
     let for_clients = [
         Service {
             name: "_xmpp-client._tcp",
-            ports: &config.c2s.listen,
+            ports: &listeners.c2s,
             default_port: Some(5222),
         },
         Service {
             name: "_xmpps-client._tcp",
-            ports: &config.c2s.tls_listen,
+            ports: &listeners.c2s_tls,
             default_port: None,
         },
     ];
     let for_servers = [
         Service {
             name: "_xmpp-server._tcp",
-            ports: public(&config.s2s.listen),
+            ports: public(&listeners.s2s),
             default_port: Some(5269),
         },
         Service {
             name: "_xmpps-server._tcp",
-            ports: public(&config.s2s.tls_listen),
+            ports: public(&listeners.s2s_tls),
             default_port: None,
         },
     ];

@@ -1,18 +1,17 @@
 //! Checks whether the other hosts of the database could take over.
 
-use config::Config;
-use storage::{FailoverRisk, Storage};
+use storage::{FailoverRisk, Options, Storage};
 use text::{StaticText, text};
 
 use crate::Finding;
 
 const SUBJECT: StaticText = StaticText("failover");
 
-pub(super) async fn check(config: &Config) -> Vec<Finding> {
-    if config.database.addresses().len() < 2 {
+pub(super) async fn check(options: &Options) -> Vec<Finding> {
+    if options.addresses().len() < 2 {
         return Vec::new();
     }
-    match Storage::inspect_standbys(&config.storage_options()).await {
+    match Storage::inspect_standbys(options).await {
         Ok(risks) if risks.is_empty() => vec![Finding::ok(
             SUBJECT,
             text!("all database hosts accept connections from this server"),

@@ -6,6 +6,7 @@
 //! | `hearth check`, and findings | here |
 //! | the checks that a running server repeats, for its warnings | `monitor`; those of other nodes: `members` |
 //! | the steps of the self-test | `self_test/` |
+//! | the input of the checks | `deployment` |
 //! | one check | the module with its name |
 
 mod calls;
@@ -14,6 +15,7 @@ mod clock;
 mod cluster;
 mod compliance;
 mod database;
+mod deployment;
 mod dns;
 mod failover;
 mod limits;
@@ -31,22 +33,19 @@ use std::{
     path::Path,
 };
 
-use cli::{Client, Connection, Failure, Output};
-use compliance::Settings;
-pub use database::{opened, wait_for_database};
-pub use monitor::{HealthMonitor, StoredState};
-use ops::{
-    Printout,
-    cluster::{Cluster, ShowCluster},
-    server::ShowServer,
-};
-pub use reach::{addresses_of, public_name};
+use ::certificates::{OrderedCertificates, Origins};
+use ops::cluster::Cluster;
 use serde::Serialize;
+use setting::Values;
 use text::{StaticText, Text, text};
 
-use ::certificates::{OrderedCertificates, Origins};
-use config::{Configuration, DataDir, Problems, warnings};
-use setting::Values;
+use compliance::Settings;
+
+pub use database::{opened, wait_for_database};
+pub use deployment::{Database, Deployment, Listeners};
+pub use monitor::{HealthMonitor, StoredState};
+pub use reach::{addresses_of, public_name};
+pub use sources::source_finding;
 
 /// Result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -59,7 +58,7 @@ pub struct Finding {
     pub message: Text,
     /// Advice to fix it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) advice: Option<Text>,
+    pub advice: Option<Text>,
 }
 
 /// Severity of a finding.
@@ -76,8 +75,6 @@ pub enum Level {
     Error,
 }
 
-const CONFIGURATION: StaticText = StaticText("configuration");
-
 /// The server that runs on the data directory.
 pub struct RunningServer {
     /// Its process ID.
@@ -86,62 +83,57 @@ pub struct RunningServer {
     pub listeners: Vec<SocketAddr>,
 }
 
-/// Runs all checks and prints the findings.
-///
-/// # Errors
-/// One of the findings is an error.
-pub async fn run(configuration: &Configuration, output: Output) -> Result<(), Failure> {
-    let mut findings = configured(configuration);
-    let data = DataDir::new(&configuration.config.data_dir);
-    let connection = match data.holder() {
-        Some(_) => Connection::to_server(&data.control_socket()).await,
-        None => None,
-    };
-    let mut server = connection.map(|connection| Client::new(connection, output));
-    let (running, cluster_status) = running(server.as_mut()).await.unzip();
-    findings.push(data_dir(configuration, running.as_ref()));
-    let found = database::check(configuration, running.is_some()).await;
-    findings.extend(found.findings);
-    findings.extend(failover::check(&configuration.config).await);
+/// What `hearth check` has learned from the running server.
+pub struct ServerStatus {
+    /// Its process and listeners.
+    pub server: RunningServer,
+    /// Its view of the cluster.
+    pub cluster: Cluster,
+    /// One [`source_finding`] for each external authentication backend.
+    pub sources: Vec<Finding>,
+}
+
+/// Runs all checks except that of the [data directory](data_dir).
+pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<Finding> {
+    let listeners = &deployment.listeners;
+    let found = database::check(deployment, status.is_some()).await;
+
+    let mut findings = found.findings;
+    findings.extend(failover::check(&deployment.database.options).await);
     findings.extend(certificates::check(
-        &Origins::of(configuration),
+        &deployment.certificates,
         &found.domains,
         &found.ordered,
     ));
-    findings.extend(ports::check(&configuration.config, running.as_ref()));
+    findings.extend(ports::check(listeners, status.map(|status| &status.server)));
     findings.extend(cluster::check(
-        &configuration.config,
+        &deployment.links,
         found.is_clustered,
-        cluster_status.as_ref(),
+        status.map(|status| &status.cluster),
     ));
-    findings.extend(dns::check(&configuration.config, &found.domains).await);
-    if let (Some(server), Some(_)) = (&mut server, &running) {
-        findings.extend(reach::check(&configuration.config, &found.domains).await);
-        findings.extend(sources::check(server).await);
+    findings.extend(dns::check(listeners, &found.domains).await);
+    if let Some(status) = status {
+        findings.extend(reach::check(listeners, &found.domains).await);
+        findings.extend_from_slice(&status.sources);
     }
     if let Some(settings) = &found.settings {
         findings.extend(calls::check(&settings.read::<features::Settings>().external_services).await);
-        findings.extend(compliance::check(&configuration.config, &Settings::of(settings), &found.domains).await);
+        findings.extend(compliance::check(listeners, &Settings::of(settings), &found.domains).await);
     }
     findings.push(limits::check());
-    print(&findings, output);
-    match findings.iter().filter(|finding| finding.level == Level::Error).count() {
-        0 => Ok(()),
-        1 => Err(Failure::Operation("one problem must be fixed".to_owned())),
-        errors => Err(Failure::Operation(format!("{errors} problems must be fixed"))),
-    }
+    findings
 }
 
 /// Checks whether a domain would work with the running server: DNS, reachability, ports and certificate.
-pub async fn domain(configuration: &Configuration, running: &RunningServer, domain: &str) -> Vec<Finding> {
+pub async fn domain(deployment: &Deployment, running: &RunningServer, domain: &str) -> Vec<Finding> {
     let domains = [domain.to_owned()];
-    let config = &configuration.config;
-    let (names, reached) = tokio::join!(dns::check(config, &domains), reach::check(config, &domains));
+    let listeners = &deployment.listeners;
+    let (names, reached) = tokio::join!(dns::check(listeners, &domains), reach::check(listeners, &domains));
     let mut findings = names;
     findings.extend(reached);
-    findings.extend(ports::check(config, Some(running)));
+    findings.extend(ports::check(listeners, Some(running)));
     findings.extend(certificates::check(
-        &Origins::of(configuration),
+        &deployment.certificates,
         &domains,
         &OrderedCertificates::default(),
     ));
@@ -155,9 +147,9 @@ pub fn certificates(origins: &Origins, domains: &[String], ordered: &OrderedCert
 
 /// Regular check of the DNS records for a running server. Private names are left out, because nobody expects them in
 /// public DNS.
-pub async fn names(configuration: &Configuration, domains: &[String]) -> Vec<Finding> {
+pub async fn names(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
     let public = domains.iter().filter(|domain| !dns::is_private(domain));
-    dns::check(&configuration.config, &public.cloned().collect::<Vec<_>>()).await
+    dns::check(listeners, &public.cloned().collect::<Vec<_>>()).await
 }
 
 /// Finding for a certificate order with problems.
@@ -245,79 +237,18 @@ pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
 }
 
 /// Checks the configured database.
-pub async fn database(configuration: &Configuration) -> Vec<Finding> {
-    database::check(configuration, false).await.findings
+pub async fn database(deployment: &Deployment) -> Vec<Finding> {
+    database::check(deployment, false).await.findings
 }
 
 /// The settings in the database, with their secrets; `None` if it cannot be read.
-pub async fn stored_settings(configuration: &Configuration) -> Option<Values> {
-    database::check(configuration, false).await.settings
+pub async fn stored_settings(deployment: &Deployment) -> Option<Values> {
+    database::check(deployment, false).await.settings
 }
 
-/// Reports an invalid configuration. Nothing else can be checked then.
-pub fn invalid_configuration(problems: &Problems, output: Output) -> Failure {
-    let finding = |problem| {
-        Finding::error(
-            CONFIGURATION,
-            Text::untranslated(problem),
-            text!("fix the configuration first; all other checks were skipped"),
-        )
-    };
-    print(&problems.0.iter().map(finding).collect::<Vec<_>>(), output);
-    Failure::Usage("the configuration cannot be used".to_owned())
-}
-
-fn print(findings: &[Finding], output: Output) {
-    let lines = findings.iter().map(|finding| {
-        let level = match finding.level {
-            Level::Ok => "ok     ",
-            Level::Note => "note   ",
-            Level::Warning => "warning",
-            Level::Error => "ERROR  ",
-        };
-        let advice = finding
-            .advice
-            .iter()
-            .map(|advice| format!("\n        {:15}{advice}", ""))
-            .collect::<String>();
-        format!("{level} {:15}{}{advice}", finding.subject, finding.message)
-    });
-    // Only a printout with a failure fails.
-    let _ = output.print(&findings, lines.collect::<Printout>());
-}
-
-fn configured(configuration: &Configuration) -> Vec<Finding> {
-    let from = match &configuration.file {
-        Some(file) => text!("read from {file}", file = file.display()),
-        None => text!("no file; using defaults, environment variables and flags"),
-    };
-    let warning = |text: String| Finding {
-        level: Level::Warning,
-        subject: CONFIGURATION,
-        message: Text::untranslated(text),
-        advice: None,
-    };
-    let mut findings = vec![Finding::ok(CONFIGURATION, from)];
-    findings.extend(warnings(configuration).into_iter().map(warning));
-    findings
-}
-
-/// The running server, with its cluster status.
-async fn running(client: Option<&mut Client>) -> Option<(RunningServer, Cluster)> {
-    let client = client?;
-    let server = client.call(&ShowServer {}).await.ok()?;
-    let listeners = server.listeners.iter();
-    let running = RunningServer {
-        pid: server.pid,
-        listeners: listeners.filter_map(|listener| listener.address.parse().ok()).collect(),
-    };
-    let cluster = client.call(&ShowCluster {}).await.ok()?;
-    Some((running, cluster))
-}
-
-fn data_dir(configuration: &Configuration, running: Option<&RunningServer>) -> Finding {
+/// Checks the data directory. `holder` names the process that has locked it.
+pub fn data_dir(path: &Path, holder: Option<&str>, running: Option<&RunningServer>) -> Finding {
     const SUBJECT: StaticText = StaticText("data directory");
-    let path = &configuration.config.data_dir;
     let shown = path.display();
     if let Some(status) = running {
         return Finding::ok(
@@ -325,7 +256,7 @@ fn data_dir(configuration: &Configuration, running: Option<&RunningServer>) -> F
             text!("{shown}, in use by this server, process {pid}", pid = status.pid),
         );
     }
-    if let Some(holder) = DataDir::new(path).holder() {
+    if let Some(holder) = holder {
         let advice = text!("wait for that process to finish starting or stopping; if it hangs, kill it");
         return Finding::error(
             SUBJECT,
@@ -368,7 +299,8 @@ fn test_write(directory: &Path) -> io::Result<()> {
 }
 
 impl Finding {
-    fn ok(subject: StaticText, message: Text) -> Self {
+    /// A check that passed.
+    pub fn ok(subject: StaticText, message: Text) -> Self {
         Self {
             level: Level::Ok,
             subject,
@@ -393,7 +325,8 @@ impl Finding {
         }
     }
 
-    fn error(subject: StaticText, message: Text, advice: Text) -> Self {
+    /// A problem that must be fixed.
+    pub fn error(subject: StaticText, message: Text, advice: Text) -> Self {
         Self {
             level: Level::Error,
             subject,

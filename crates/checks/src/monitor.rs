@@ -3,8 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use ::certificates::{CertificateManager, OrderedCertificates, Origins};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
+use backup::{BackupSettings, LastBackup};
 use jiff::Timestamp;
 use ops::{
     Services,
@@ -18,10 +20,7 @@ use text::text;
 use tokio::{sync::Notify, time::Instant};
 use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
 
-use crate::Finding;
-use ::certificates::{CertificateManager, OrderedCertificates, Origins};
-use backup::{BackupSettings, LastBackup};
-use config::Configuration;
+use crate::{Finding, Listeners};
 
 /// Interval of the checks: DNS and certificates change rarely, and each check queries other people's name servers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1800);
@@ -287,7 +286,7 @@ impl HealthMonitor {
     /// have changed. Never returns.
     pub async fn run(
         self,
-        configuration: Configuration,
+        listeners: Listeners,
         certificates: CertificateManager,
         stored: StoredState,
         backup: Arc<LastBackup>,
@@ -306,7 +305,7 @@ impl HealthMonitor {
             findings.extend(checked.backup_failure.as_deref().map(crate::failed_backup));
             // DNS takes seconds. Until it has answered, its previous results are shown.
             self.publish(&findings, &names, true);
-            names = crate::names(&configuration, &checked.domains).await;
+            names = crate::names(&listeners, &checked.domains).await;
             self.publish(&findings, &names, false);
             self.wait_for_change(&checked, &certificates, &backup, &known, &stored)
                 .await;

@@ -7,33 +7,31 @@ use std::{
 
 use text::{StaticText, text};
 
-use super::{Finding, RunningServer};
-use config::Config;
+use super::{Finding, Listeners, RunningServer};
 
 const SUBJECT: StaticText = StaticText("port");
 
-pub(super) fn check(config: &Config, running: Option<&RunningServer>) -> Vec<Finding> {
+pub(super) fn check(listeners: &Listeners, running: Option<&RunningServer>) -> Vec<Finding> {
     let keys = [
-        ("c2s.listen", &config.c2s.listen),
-        ("c2s.tls_listen", &config.c2s.tls_listen),
-        ("s2s.listen", &config.s2s.listen),
-        ("s2s.tls_listen", &config.s2s.tls_listen),
-        ("components.listen", &config.components.listen),
-        ("proxy65.listen", &config.proxy65.listen),
-        ("http.listen", &config.http.listen),
-        ("http.tls_listen", &config.http.tls_listen),
-        ("admin.listen", &config.admin.listen),
-        ("admin.tls_listen", &config.admin.tls_listen),
-        ("acme.listen", &config.acme.listen),
+        ("c2s.listen", &listeners.c2s),
+        ("c2s.tls_listen", &listeners.c2s_tls),
+        ("s2s.listen", &listeners.s2s),
+        ("s2s.tls_listen", &listeners.s2s_tls),
+        ("components.listen", &listeners.components),
+        ("proxy65.listen", &listeners.proxy65),
+        ("http.listen", &listeners.http),
+        ("http.tls_listen", &listeners.http_tls),
+        ("admin.listen", &listeners.admin),
+        ("admin.tls_listen", &listeners.admin_tls),
+        ("acme.listen", &listeners.acme),
     ];
     let configured = keys
         .into_iter()
         .flat_map(|(key, addresses)| addresses.iter().map(move |address| (key, *address)));
     let mut findings: Vec<Finding> = configured.map(|(key, address)| port(key, address, running)).collect();
     findings.extend(
-        config
+        listeners
             .admin
-            .listen
             .iter()
             .filter(|address| !address.ip().is_loopback())
             .map(exposed),

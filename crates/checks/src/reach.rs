@@ -12,8 +12,7 @@ use hickory_resolver::{
 use text::{StaticText, text};
 use tokio::{net::TcpStream, time::timeout};
 
-use super::{Finding, dns::is_private};
-use config::Config;
+use super::{Finding, Listeners, dns::is_private};
 
 const SUBJECT: StaticText = StaticText("network");
 
@@ -24,15 +23,15 @@ const ADDRESSES_MAX: usize = 4;
 /// Name of the SRV record for clients.
 const CLIENTS: &str = "_xmpp-client._tcp";
 
-pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
-    let Some(port) = config.c2s.listen.first().map(SocketAddr::port) else {
+pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
+    let Some(port) = listeners.c2s.first().map(SocketAddr::port) else {
         return Vec::new();
     };
     let mut findings = Vec::new();
     for domain in domains.iter().filter(|domain| !is_private(domain)) {
         findings.extend(check_domain(domain, port).await);
     }
-    let is_local = config.c2s.listen.iter().all(|address| address.ip().is_loopback());
+    let is_local = listeners.c2s.iter().all(|address| address.ip().is_loopback());
     if is_local && domains.iter().any(|domain| !is_private(domain)) {
         findings.push(Finding::warning(
             SUBJECT,

@@ -1,34 +1,13 @@
 //! Checks the sources of accounts of the running server.
 
-use cli::{Client, Failure};
-use ops::sources::{ListSources, Source, TestSource};
 use text::{StaticText, Text, text};
 
 use super::{Finding, Level};
 
 const SUBJECT: StaticText = StaticText("source of accounts");
 
-pub(super) async fn check(server: &mut Client) -> Vec<Finding> {
-    let list = server.call(&ListSources::default()).await;
-    let mut findings = Vec::new();
-    for source in list.map(|list| list.sources).unwrap_or_default() {
-        if !source.is_local() {
-            findings.push(test(server, source).await);
-        }
-    }
-    findings
-}
-
-async fn test(server: &mut Client, Source { host, name, .. }: Source) -> Finding {
-    let request = TestSource {
-        host: host.clone(),
-        name: name.clone(),
-        ..TestSource::default()
-    };
-    let problem = match server.call(&request).await {
-        Ok(report) => report.problems.into_iter().next(),
-        Err(Failure::Operation(why) | Failure::Usage(why)) => Some(Text::untranslated(why)),
-    };
+/// The finding for an authentication backend that has just been tested.
+pub fn source_finding(host: &str, name: &str, problem: Option<Text>) -> Finding {
     match problem {
         Some(why) => warning(text!("the source {name} of {host} does not work: {why}"), true),
         None => Finding::ok(SUBJECT, text!("the source {name} of {host} answers")),

@@ -21,6 +21,7 @@ mod cluster;
 mod commands;
 mod console;
 mod control;
+mod deployment;
 mod failed_servers;
 mod host_services;
 mod install;
@@ -119,8 +120,9 @@ async fn serve(
     metrics: Exporter,
 ) -> anyhow::Result<ServerExit> {
     let mut signals = Signals::catch()?;
+    let database = deployment::database(&configuration.config);
     tokio::select! {
-        () = checks::wait_for_database(&configuration.config) => {}
+        () = checks::wait_for_database(&database) => {}
         () = signals.stop() => return Ok(ServerExit::Stopped),
     }
     let mut server = Server::start(configuration, sources, logs, metrics).await?;

@@ -218,7 +218,7 @@ pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Fa
     DataDir::new(&configuration.config.data_dir)
         .become_owner()
         .map_err(anyhow::Error::from)?;
-    let settings = checks::stored_settings(configuration).await;
+    let settings = checks::stored_settings(&crate::deployment::describe(configuration)).await;
     let settings = settings.context("the database cannot be read")?;
     print!(
         "{}",

@@ -3,6 +3,7 @@
 
 mod backend;
 mod calls;
+mod check;
 mod config;
 mod health;
 mod help;
@@ -139,7 +140,7 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     }
     let configuration = match invocation.sources.load(&crate::properties::catalogue()) {
         Err(problems) if matches!(command, Command::Check) => {
-            return Err(checks::invalid_configuration(&problems, output));
+            return Err(check::invalid_configuration(&problems, output));
         }
         Err(problems) => return Err(Failure::Usage(problems.to_string())),
         Ok(configuration) => configuration,
@@ -167,7 +168,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
             DataDir::new(&configuration.config.data_dir)
                 .become_owner()
                 .map_err(anyhow::Error::from)?;
-            return checks::run(configuration, output).await;
+            return check::run(configuration, output).await;
         }
         Command::Health => return health::run(&configuration.config, output).await,
         Command::Restore(options) => return restore::run(options, configuration, output).await,

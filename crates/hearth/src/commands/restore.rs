@@ -80,7 +80,7 @@ pub(super) async fn run(
     }
     let storage_options = config.storage_options();
     // Says where nothing answers. The restore would only report a timeout.
-    checks::opened(config, Storage::inspect(&storage_options).await)
+    checks::opened(&storage_options, Storage::inspect(&storage_options).await)
         .await
         .map_err(failure)?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
@@ -88,7 +88,7 @@ pub(super) async fn run(
     LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())
         .write(restored_key.as_ref(), backup.server_files())?;
 
-    let storage = checks::opened(config, Storage::open(&storage_options).await)
+    let storage = checks::opened(&storage_options, Storage::open(&storage_options).await)
         .await
         .map_err(failure)?;
     let certificates = CertificateManager::new(Origins::of(configuration), Vec::new(), None);

@@ -450,7 +450,7 @@ impl Startup<'_> {
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
-            Configuration::clone(configuration),
+            crate::deployment::listeners(&configuration.config),
             xmpp.certificate_manager.clone(),
             StoredState {
                 storage: storage(),

@@ -1,0 +1,86 @@
+//! The input of the checks. The binary builds it from the configuration.
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use certificates::Origins;
+use cluster::link::LinkSettings;
+use ops::properties::{Pins, Properties};
+use sealing::{KeyFile, Sealing};
+use setting::Catalogue;
+use storage::Storage;
+
+/// How one server is deployed.
+pub struct Deployment {
+    /// Name of the server.
+    pub node_name: String,
+    /// Hosts that the first start creates.
+    pub domains: Vec<String>,
+    /// Whether `domains` was configured, rather than left at its default.
+    pub has_explicit_domains: bool,
+    /// Configured listen addresses.
+    pub listeners: Listeners,
+    /// The database.
+    pub database: Database,
+    /// Ports and interfaces for cluster links.
+    pub links: LinkSettings,
+    /// Location of the certificates.
+    pub certificates: Origins,
+    /// Location of the encryption key.
+    pub key: KeyFile,
+    /// All system properties.
+    pub catalogue: Arc<Catalogue>,
+    /// Properties that the configuration pins.
+    pub pins: Pins,
+}
+
+/// Configured listen addresses.
+#[derive(Debug, Clone, Default)]
+pub struct Listeners {
+    /// `c2s.listen`
+    pub c2s: Vec<SocketAddr>,
+    /// `c2s.tls_listen`
+    pub c2s_tls: Vec<SocketAddr>,
+    /// `s2s.listen`
+    pub s2s: Vec<SocketAddr>,
+    /// `s2s.tls_listen`
+    pub s2s_tls: Vec<SocketAddr>,
+    /// `components.listen`
+    pub components: Vec<SocketAddr>,
+    /// `proxy65.listen`
+    pub proxy65: Vec<SocketAddr>,
+    /// `http.listen`
+    pub http: Vec<SocketAddr>,
+    /// `http.tls_listen`
+    pub http_tls: Vec<SocketAddr>,
+    /// `admin.listen`
+    pub admin: Vec<SocketAddr>,
+    /// `admin.tls_listen`
+    pub admin_tls: Vec<SocketAddr>,
+    /// `acme.listen`
+    pub acme: Vec<SocketAddr>,
+}
+
+/// The configured database.
+pub struct Database {
+    /// Connection options.
+    pub options: storage::Options,
+    /// The URL, with its password redacted.
+    pub redacted_url: String,
+    /// Path of the SQLite file, if it does not exist yet.
+    pub missing_file: Option<PathBuf>,
+    /// How long startup waits for an unreachable database.
+    pub wait: Duration,
+}
+
+impl Deployment {
+    pub(crate) fn properties(&self, storage: &Storage, sealing: &Sealing) -> Properties {
+        Properties::new(
+            storage.clone(),
+            sealing.clone(),
+            Arc::clone(&self.catalogue),
+            Arc::new(ArcSwap::from_pointee(self.pins.clone())),
+            self.node_name.clone(),
+        )
+    }
+}

@@ -1,0 +1,130 @@
+//! `hearth check`: queries the running server, runs the checks and prints their findings.
+
+use checks::{Finding, Level, RunningServer, ServerStatus};
+use cli::{Client, Connection, Failure, Output};
+use config::{Configuration, DataDir, Problems, warnings};
+use ops::{
+    Printout,
+    cluster::ShowCluster,
+    server::ShowServer,
+    sources::{ListSources, Source, TestSource},
+};
+use text::{StaticText, Text, text};
+
+use crate::deployment;
+
+const CONFIGURATION: StaticText = StaticText("configuration");
+
+/// Runs all checks and prints the findings. Fails if one of them is an error.
+pub(super) async fn run(configuration: &Configuration, output: Output) -> Result<(), Failure> {
+    let path = &configuration.config.data_dir;
+    let data = DataDir::new(path);
+    let connection = match data.holder() {
+        Some(_) => Connection::to_server(&data.control_socket()).await,
+        None => None,
+    };
+    let mut client = connection.map(|connection| Client::new(connection, output));
+    let status = server_status(client.as_mut()).await;
+    let running = status.as_ref().map(|status| &status.server);
+
+    let mut findings = configured(configuration);
+    findings.push(checks::data_dir(path, data.holder().as_deref(), running));
+    findings.extend(checks::run(&deployment::describe(configuration), status.as_ref()).await);
+
+    print(&findings, output);
+    match findings.iter().filter(|finding| finding.level == Level::Error).count() {
+        0 => Ok(()),
+        1 => Err(Failure::Operation("one problem must be fixed".to_owned())),
+        errors => Err(Failure::Operation(format!("{errors} problems must be fixed"))),
+    }
+}
+
+/// Reports an invalid configuration. Nothing else can be checked then.
+pub(super) fn invalid_configuration(problems: &Problems, output: Output) -> Failure {
+    let finding = |problem| {
+        Finding::error(
+            CONFIGURATION,
+            Text::untranslated(problem),
+            text!("fix the configuration first; all other checks were skipped"),
+        )
+    };
+    print(&problems.0.iter().map(finding).collect::<Vec<_>>(), output);
+    Failure::Usage("the configuration cannot be used".to_owned())
+}
+
+fn print(findings: &[Finding], output: Output) {
+    let lines = findings.iter().map(|finding| {
+        let level = match finding.level {
+            Level::Ok => "ok     ",
+            Level::Note => "note   ",
+            Level::Warning => "warning",
+            Level::Error => "ERROR  ",
+        };
+        let advice = finding
+            .advice
+            .iter()
+            .map(|advice| format!("\n        {:15}{advice}", ""))
+            .collect::<String>();
+        format!("{level} {:15}{}{advice}", finding.subject, finding.message)
+    });
+    // Only a printout with a failure fails.
+    let _ = output.print(&findings, lines.collect::<Printout>());
+}
+
+fn configured(configuration: &Configuration) -> Vec<Finding> {
+    let from = match &configuration.file {
+        Some(file) => text!("read from {file}", file = file.display()),
+        None => text!("no file; using defaults, environment variables and flags"),
+    };
+    let warning = |text: String| Finding {
+        level: Level::Warning,
+        subject: CONFIGURATION,
+        message: Text::untranslated(text),
+        advice: None,
+    };
+    let mut findings = vec![Finding::ok(CONFIGURATION, from)];
+    findings.extend(warnings(configuration).into_iter().map(warning));
+    findings
+}
+
+/// The running server, with its cluster status.
+async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
+    let client = client?;
+    let server = client.call(&ShowServer {}).await.ok()?;
+    let listeners = server.listeners.iter();
+    let running = RunningServer {
+        pid: server.pid,
+        listeners: listeners.filter_map(|listener| listener.address.parse().ok()).collect(),
+    };
+    let cluster = client.call(&ShowCluster {}).await.ok()?;
+    Some(ServerStatus {
+        server: running,
+        cluster,
+        sources: test_sources(client).await,
+    })
+}
+
+/// Tests each external authentication backend.
+async fn test_sources(server: &mut Client) -> Vec<Finding> {
+    let list = server.call(&ListSources::default()).await;
+    let mut findings = Vec::new();
+    for source in list.map(|list| list.sources).unwrap_or_default() {
+        if !source.is_local() {
+            findings.push(test_source(server, source).await);
+        }
+    }
+    findings
+}
+
+async fn test_source(server: &mut Client, Source { host, name, .. }: Source) -> Finding {
+    let request = TestSource {
+        host: host.clone(),
+        name: name.clone(),
+        ..TestSource::default()
+    };
+    let problem = match server.call(&request).await {
+        Ok(report) => report.problems.into_iter().next(),
+        Err(Failure::Operation(why) | Failure::Usage(why)) => Some(Text::untranslated(why)),
+    };
+    checks::source_finding(&host, &name, problem)
+}

@@ -1,0 +1,49 @@
+//! Translates the configuration for the crates that inspect the deployment.
+
+use std::{path::Path, sync::Arc};
+
+use certificates::Origins;
+use checks::{Database, Deployment, Listeners};
+use config::{Config, Configuration, Origin, mask_url};
+
+/// Everything that the checks need from the configuration.
+pub(crate) fn describe(configuration: &Configuration) -> Deployment {
+    let config = &configuration.config;
+    Deployment {
+        node_name: config.node_name.clone(),
+        domains: config.domains.clone(),
+        has_explicit_domains: *configuration.origin("domains") != Origin::Default,
+        listeners: listeners(config),
+        database: database(config),
+        links: config.link_settings(),
+        certificates: Origins::of(configuration),
+        key: config.key_file(),
+        catalogue: Arc::clone(&configuration.catalogue),
+        pins: configuration.pinned(),
+    }
+}
+
+pub(crate) fn listeners(config: &Config) -> Listeners {
+    Listeners {
+        c2s: config.c2s.listen.clone(),
+        c2s_tls: config.c2s.tls_listen.clone(),
+        s2s: config.s2s.listen.clone(),
+        s2s_tls: config.s2s.tls_listen.clone(),
+        components: config.components.listen.clone(),
+        proxy65: config.proxy65.listen.clone(),
+        http: config.http.listen.clone(),
+        http_tls: config.http.tls_listen.clone(),
+        admin: config.admin.listen.clone(),
+        admin_tls: config.admin.tls_listen.clone(),
+        acme: config.acme.listen.clone(),
+    }
+}
+
+pub(crate) fn database(config: &Config) -> Database {
+    Database {
+        options: config.storage_options(),
+        redacted_url: mask_url(&config.database.url),
+        missing_file: config.database.missing_file().map(Path::to_path_buf),
+        wait: config.database.wait,
+    }
+}
