@@ -18,8 +18,6 @@ use std::path::PathBuf;
 
 use transport::{CertificateError, CertificateFiles, CertificateFolder, RevocationLists, TrustAnchors};
 
-use config::{Configuration, DataDir, Tls};
-
 pub use acme::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, challenge_router};
 pub use manager::CertificateManager;
 pub use ordered::OrderedCertificates;
@@ -36,16 +34,20 @@ pub struct Origins {
     pub folder: PathBuf,
 }
 
-impl Origins {
-    /// The locations in a configuration.
-    pub fn of(configuration: &Configuration) -> Self {
-        Self {
-            tls: configuration.config.tls.clone(),
-            by: configuration.origin("tls.certificate").to_string(),
-            folder: DataDir::new(&configuration.config.data_dir).certificates(),
-        }
-    }
+/// Configured certificate, CA and revocation files.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Tls {
+    /// The certificate chain.
+    pub certificate: Option<PathBuf>,
+    /// Its private key.
+    pub key: Option<PathBuf>,
+    /// Additional trusted CAs.
+    pub trust: Vec<PathBuf>,
+    /// Certificate revocation lists, or directories that contain them.
+    pub crl: Vec<PathBuf>,
+}
 
+impl Origins {
     /// The directory of imported and self-signed certificates.
     pub fn folder(&self) -> CertificateFolder {
         CertificateFolder::new(&self.folder)

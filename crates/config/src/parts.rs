@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use certificates::Origins;
 use cluster::link::LinkSettings;
 use ops::properties::{Pinned, Pins, Properties};
 use sealing::{KeyFile, Sealing};
 use setting::Live;
 use storage::Storage;
 
-use crate::{Config, Configuration, Origin};
+use crate::{Config, Configuration, DataDir, Origin};
 
 impl Config {
     /// Options for opening the database.
@@ -57,6 +58,16 @@ impl Configuration {
             Properties::new(storage.clone(), sealing.clone(), catalogue, Arc::clone(&pins), node),
             pins,
         )
+    }
+
+    /// Locations of this server's certificates.
+    #[must_use]
+    pub fn certificate_origins(&self) -> Origins {
+        Origins {
+            tls: self.config.tls.clone(),
+            by: self.origin("tls.certificate").to_string(),
+            folder: DataDir::new(&self.config.data_dir).certificates(),
+        }
     }
 
     /// The properties that this configuration pins.

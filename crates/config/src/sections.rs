@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+pub use certificates::Tls;
 use protocol::Jid;
 
 use crate::Ports;
@@ -58,15 +59,6 @@ pub struct Database {
     /// Time that the start waits for a database that does not answer.
     pub wait: Duration,
     pub backend_files: Vec<PathBuf>,
-}
-
-/// `[tls]`
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Tls {
-    pub certificate: Option<PathBuf>,
-    pub key: Option<PathBuf>,
-    pub trust: Vec<PathBuf>,
-    pub crl: Vec<PathBuf>,
 }
 
 /// `[c2s]`

@@ -2,7 +2,6 @@
 
 use std::{path::Path, sync::Arc};
 
-use certificates::Origins;
 use checks::{Database, Deployment, Listeners};
 use config::{Config, Configuration, Origin, mask_url};
 
@@ -16,7 +15,7 @@ pub(crate) fn describe(configuration: &Configuration) -> Deployment {
         listeners: listeners(config),
         database: database(config),
         links: config.link_settings(),
-        certificates: Origins::of(configuration),
+        certificates: configuration.certificate_origins(),
         key: config.key_file(),
         catalogue: Arc::clone(&configuration.catalogue),
         pins: configuration.pinned(),

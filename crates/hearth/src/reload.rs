@@ -73,7 +73,7 @@ impl Reload {
         self.logs.set_level(&new.config.log.level);
         self.pins.store(Arc::new(new.pinned()));
         self.pins_changed.notify_one();
-        self.origins.store(Arc::new(Origins::of(&new)));
+        self.origins.store(Arc::new(new.certificate_origins()));
         self.apply_certificates(&new.config);
         if settings_needing_restart(&self.running.config) != settings_needing_restart(&new.config) {
             tracing::warn!("some changed settings take effect only after a restart");

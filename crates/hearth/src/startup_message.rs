@@ -7,11 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url};
 use ops::chat_page::ChatPage;
 
 use crate::listeners::Addresses;
-use certificates::Origins;
-use config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url};
 
 /// Content of the message.
 pub(crate) struct StartupMessage<'a> {
@@ -144,7 +143,7 @@ impl StartupMessage<'_> {
 
     /// Description of certificates that are not from the configuration.
     fn stored_certificates(&self) -> String {
-        let origins = Origins::of(self.configuration);
+        let origins = self.configuration.certificate_origins();
         let (folder, path) = (origins.folder(), origins.folder.display());
         let mut domains = self.domains.iter();
         if domains.any(|domain| folder.installed(domain).is_none()) {

@@ -56,10 +56,10 @@ const POSITIONS: &[(&str, Position)] = &[
     ("console", Layer(6)),
     ("api", Layer(6)),
     ("adhoc", Layer(6)),
+    ("certificates", Layer(6)),
     ("cli", Layer(7)),
-    ("config", Layer(8)),
-    ("certificates", Layer(9)),
-    ("checks", Layer(10)),
+    ("checks", Layer(8)),
+    ("config", Layer(10)),
     ("hearth", Layer(11)),
     ("testenv", Tool),
     ("testkit", Tool),
@@ -73,6 +73,8 @@ const POSITIONS: &[(&str, Position)] = &[
 
 /// Dependencies that only these crates of the server may have.
 const RESERVED: &[(&str, &[&str])] = &[
+    ("config", &["hearth"]),
+    ("cli", &["hearth"]),
     ("getrandom", &["secure_random", "cluster"]),
     ("metrics", &["monitoring"]),
     ("sqlx", &["storage"]),

@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use api::LocalApi;
+use backup::LocalFiles;
+use certificates::CertificateManager;
 use cli::Connection;
+use config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url};
 use nix::unistd::Uid;
 use ops::{
     cluster::NoCluster,
@@ -23,9 +26,6 @@ use crate::{
     links::{Links, WebAddresses},
     wiring,
 };
-use backup::LocalFiles;
-use certificates::{CertificateManager, Origins};
-use config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url};
 
 /// What answers the requests of a command.
 pub(crate) enum Backend {
@@ -96,7 +96,7 @@ impl Backend {
         let (properties, _) = configuration.properties(&storage, &sealing);
         let settings = Current::default();
         settings.replace(properties.values().await?);
-        let certificates = CertificateManager::new(Origins::of(configuration), domains, None);
+        let certificates = CertificateManager::new(configuration.certificate_origins(), domains, None);
         let web_addresses = WebAddresses {
             plain: &config.http.listen,
             encrypted: &config.http.tls_listen,

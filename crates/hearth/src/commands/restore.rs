@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
-use backup::{BackupError, BackupFile};
+use backup::{BackupError, BackupFile, LocalFiles, key_conflict};
+use certificates::CertificateManager;
 use clap::Args;
 use cli::{Confirmation, Failure, Output};
+use config::{Configuration, DataDir, mask_url};
 use nix::unistd::Uid;
 use ops::{audit::Audit, time_text};
 use sealing::KeyStore as _;
@@ -16,9 +18,6 @@ use crate::{
     control::local,
     links::{Links, WebAddresses},
 };
-use backup::{LocalFiles, key_conflict};
-use certificates::{CertificateManager, Origins};
-use config::{Configuration, DataDir, mask_url};
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreOptions {
@@ -91,7 +90,7 @@ pub(super) async fn run(
     let storage = checks::opened(&storage_options, Storage::open(&storage_options).await)
         .await
         .map_err(failure)?;
-    let certificates = CertificateManager::new(Origins::of(configuration), Vec::new(), None);
+    let certificates = CertificateManager::new(configuration.certificate_origins(), Vec::new(), None);
     let web_addresses = WebAddresses {
         plain: &config.http.listen,
         encrypted: &config.http.tls_listen,

@@ -6,7 +6,7 @@ use ::cluster::Caches;
 use antispam::Antispam;
 use anyhow::Context;
 use auth::{Authenticator, PepperReply, TokenPepper};
-use certificates::{Authorities, CertificateManager, Origins};
+use certificates::{Authorities, CertificateManager};
 use config::Configuration;
 use features::{LiveSettings, RoomArchives};
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
@@ -61,7 +61,7 @@ impl Xmpp {
     ) -> anyhow::Result<Self> {
         let settings = &store.settings;
         let domains = wiring::enabled_domains(&store.hosts);
-        let origins = Origins::of(configuration);
+        let origins = configuration.certificate_origins();
         let certificates = Certificates::read(&origins.files(&domains)?)?;
         let mut certificate_manager = CertificateManager::new(origins, domains, Some(&certificates));
         let authorities = Authorities::read(&configuration.config.tls)?;
