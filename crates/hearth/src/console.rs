@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use diagnostics::{HealthMonitor, self_test::SelfTester};
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use ops::server::{HealthWarnings, Listener, NotReady, SelfTestStep, Server, ServerLive};
@@ -11,7 +12,6 @@ use transport::{Certificates, TlsSettings, tls_server_config};
 use web::Readiness;
 
 use crate::listeners::Addresses;
-use checks::{HealthMonitor, self_test::SelfTester};
 
 /// TLS settings for HTTPS, with the same certificates as for XMPP clients.
 pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> anyhow::Result<Arc<ServerConfig>> {

@@ -2,8 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use checks::{Database, Deployment, Listeners};
 use config::{Config, Configuration, Origin, mask_url};
+use diagnostics::{Database, Deployment, Listeners};
 
 /// Everything that the checks need from the configuration.
 pub(crate) fn describe(configuration: &Configuration) -> Deployment {

@@ -122,7 +122,7 @@ async fn serve(
     let mut signals = Signals::catch()?;
     let database = deployment::database(&configuration.config);
     tokio::select! {
-        () = checks::wait_for_database(&database) => {}
+        () = diagnostics::wait_for_database(&database) => {}
         () = signals.stop() => return Ok(ServerExit::Stopped),
     }
     let mut server = Server::start(configuration, sources, logs, metrics).await?;

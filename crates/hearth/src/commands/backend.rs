@@ -83,12 +83,15 @@ impl Backend {
         let options = config.storage_options();
         // Only the server creates a database: this command may have been started with the wrong settings.
         if config.database.missing_file().is_some()
-            || checks::opened(&options, Storage::inspect(&options).await).await?.found == 0
+            || diagnostics::opened(&options, Storage::inspect(&options).await)
+                .await?
+                .found
+                == 0
         {
             ensure!(may_create, no_database(config));
             eprintln!("hearth: creating the database {}", database_name(config));
         }
-        let storage = checks::opened(&options, Storage::open(&options).await).await?;
+        let storage = diagnostics::opened(&options, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         let domains = wiring::enabled_domains(&hosts);
         let key = config.key_file();

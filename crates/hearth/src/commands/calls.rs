@@ -9,15 +9,14 @@ use std::{
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use cli::{Client, Failure};
+use config::{Configuration, DataDir};
 use data_encoding::HEXLOWER;
+use diagnostics::coturn::{self, ConfigFile, Machine, PortRange, Relay};
 use ops::properties::{SetProperty, ShowProperty};
 use protocol::xep::external_services::{ExternalService, ServiceKind, Transport};
 use serde_json::json;
 use setting::Value;
 use tokio::process::Command;
-
-use config::{Configuration, DataDir};
-use coturn::{ConfigFile, Machine, PortRange, Relay};
 
 const SECRET: &str = "external_services.secret";
 const SERVERS: &str = "external_services.servers";
@@ -111,7 +110,7 @@ impl Setup {
     async fn relay(&self, machine: &Machine, client: &mut Client) -> Result<Relay, Failure> {
         let name = match &self.name {
             Some(name) => Some(name.clone()),
-            None => checks::public_name(&client.hosts().await?).await,
+            None => diagnostics::public_name(&client.hosts().await?).await,
         };
         let name = name
             .or(self.public_address.map(|address| address.to_string()))
@@ -124,7 +123,7 @@ impl Setup {
         if self.ports_overlap() {
             return Err(Failure::Usage("--relay-ports must not contain --port".to_owned()));
         }
-        let resolved = checks::addresses_of(&name).await;
+        let resolved = diagnostics::addresses_of(&name).await;
         Ok(Relay {
             addresses: machine.addresses(&name, &resolved, self.public_address, self.local_address)?,
             name,
@@ -218,7 +217,7 @@ pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Fa
     DataDir::new(&configuration.config.data_dir)
         .become_owner()
         .map_err(anyhow::Error::from)?;
-    let settings = checks::stored_settings(&crate::deployment::describe(configuration)).await;
+    let settings = diagnostics::stored_settings(&crate::deployment::describe(configuration)).await;
     let settings = settings.context("the database cannot be read")?;
     print!(
         "{}",

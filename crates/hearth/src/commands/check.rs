@@ -1,8 +1,8 @@
 //! `hearth check`: queries the running server, runs the checks and prints their findings.
 
-use checks::{Finding, Level, RunningServer, ServerStatus};
 use cli::{Client, Connection, Failure, Output};
 use config::{Configuration, DataDir, Problems, warnings};
+use diagnostics::{Finding, Level, RunningServer, ServerStatus};
 use ops::{
     Printout,
     cluster::ShowCluster,
@@ -28,8 +28,8 @@ pub(super) async fn run(configuration: &Configuration, output: Output) -> Result
     let running = status.as_ref().map(|status| &status.server);
 
     let mut findings = configured(configuration);
-    findings.push(checks::data_dir(path, data.holder().as_deref(), running));
-    findings.extend(checks::run(&deployment::describe(configuration), status.as_ref()).await);
+    findings.push(diagnostics::data_dir(path, data.holder().as_deref(), running));
+    findings.extend(diagnostics::run(&deployment::describe(configuration), status.as_ref()).await);
 
     print(&findings, output);
     match findings.iter().filter(|finding| finding.level == Level::Error).count() {
@@ -126,5 +126,5 @@ async fn test_source(server: &mut Client, Source { host, name, .. }: Source) -> 
         Ok(report) => report.problems.into_iter().next(),
         Err(Failure::Operation(why) | Failure::Usage(why)) => Some(Text::untranslated(why)),
     };
-    checks::source_finding(&host, &name, problem)
+    diagnostics::source_finding(&host, &name, problem)
 }

@@ -79,7 +79,7 @@ pub(super) async fn run(
     }
     let storage_options = config.storage_options();
     // Says where nothing answers. The restore would only report a timeout.
-    checks::opened(&storage_options, Storage::inspect(&storage_options).await)
+    diagnostics::opened(&storage_options, Storage::inspect(&storage_options).await)
         .await
         .map_err(failure)?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
@@ -87,7 +87,7 @@ pub(super) async fn run(
     LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())
         .write(restored_key.as_ref(), backup.server_files())?;
 
-    let storage = checks::opened(&storage_options, Storage::open(&storage_options).await)
+    let storage = diagnostics::opened(&storage_options, Storage::open(&storage_options).await)
         .await
         .map_err(failure)?;
     let certificates = CertificateManager::new(configuration.certificate_origins(), Vec::new(), None);

@@ -5,8 +5,8 @@ mod write;
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
-use checks::RunningServer;
 use config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url};
+use diagnostics::RunningServer;
 use ops::{
     accounts::Password,
     logins::{CheckResults, Configured, Install, Setup, Written},
@@ -87,7 +87,7 @@ impl Install for Installation {
 
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a> {
         Box::pin(async move {
-            let found = checks::domain(&deployment::describe(&self.configuration), &self.running, domain).await;
+            let found = diagnostics::domain(&deployment::describe(&self.configuration), &self.running, domain).await;
             found.into_iter().map(Into::into).collect()
         })
     }
@@ -96,7 +96,7 @@ impl Install for Installation {
         Box::pin(async move {
             let mut candidate = self.configuration.clone();
             url.clone_into(&mut candidate.config.database.url);
-            checks::database(&deployment::describe(&candidate))
+            diagnostics::database(&deployment::describe(&candidate))
                 .await
                 .into_iter()
                 .map(Into::into)

@@ -4,7 +4,9 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use backup::{BackupSettings, LastBackup};
 use cluster::{Caches, Cluster};
+use diagnostics::HealthMonitor;
 use monitoring::{Exporter, Scrape};
 use ops::{
     Services,
@@ -20,8 +22,6 @@ use crate::{
     cluster::ClusterHost,
     node_metrics::{NodeMetrics, cpu_micros},
 };
-use backup::{BackupSettings, LastBackup};
-use checks::HealthMonitor;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

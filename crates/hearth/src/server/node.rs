@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use ::cluster::Cluster;
+use config::Config;
+use diagnostics::HealthMonitor;
+use logs::Logs;
 use ops::cluster::History;
 use push::Devices;
 use tokio::sync::watch;
@@ -14,9 +17,6 @@ use crate::{
     node_metrics::NodeMetrics,
     waits::Waits,
 };
-use checks::HealthMonitor;
-use config::Config;
-use logs::Logs;
 
 /// Cluster membership and metrics of this node.
 pub(super) struct Node {
@@ -59,8 +59,8 @@ impl Node {
         );
         xmpp.failed_logins.register(&services.tasks);
         let health = HealthMonitor::new(&config.node_name);
-        checks::members::register(&services.tasks, health.clone());
-        checks::self_test::register(&services.tasks, xmpp.certificate_manager.clone());
+        diagnostics::members::register(&services.tasks, health.clone());
+        diagnostics::self_test::register(&services.tasks, xmpp.certificate_manager.clone());
         let jobs = jobs::Runner::default();
         cluster::register_jobs(&services.tasks, jobs.clone());
         cluster::register_backups(&services.tasks, store.storage.clone());

@@ -5,8 +5,12 @@ use std::{net::SocketAddr, sync::Arc};
 use ::console::Channel;
 use antispam::Antispam;
 use arc_swap::ArcSwap;
+use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
 use c2s::Begin;
-use config::DataDir;
+use certificates::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates};
+use config::{Configuration, DataDir};
+use diagnostics::{StoredState, self_test::SelfTester};
+use logs::Logs;
 use monitoring::Exporter;
 use ops::{Services, certificates::Vault, logins::Setup, sessions::LocalSessions};
 use proxy65::Proxy;
@@ -34,11 +38,6 @@ use crate::{
     statistics::Statistics,
     systemd, wiring,
 };
-use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
-use certificates::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates};
-use checks::{StoredState, self_test::SelfTester};
-use config::Configuration;
-use logs::Logs;
 
 /// Background tasks, and the token that stops them.
 #[derive(Clone, Default)]
@@ -467,7 +466,10 @@ impl Startup<'_> {
                 .clone()
                 .watch_self_test(Arc::clone(services), store.settings.live()),
         );
-        background.spawn_until_stopped(checks::members::collect(Arc::clone(&node.cluster), node.health.clone()));
+        background.spawn_until_stopped(diagnostics::members::collect(
+            Arc::clone(&node.cluster),
+            node.health.clone(),
+        ));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));

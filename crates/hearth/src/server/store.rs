@@ -37,7 +37,7 @@ impl Store {
             cache_logins: config.database.is_in(&config.data_dir),
             ..config.storage_options()
         };
-        let storage = checks::opened(&options, Storage::open(&options).await).await?;
+        let storage = diagnostics::opened(&options, Storage::open(&options).await).await?;
         storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);

@@ -1,4 +1,4 @@
-//! The self-test: the server connects to each host by its public name, and does what a user does. The crate `checks` has
+//! The self-test: the server connects to each host by its public name, and does what a user does. The crate `diagnostics` has
 //! the steps. Here are their results, which all servers read from the database, and the job.
 
 use std::time::Duration;

@@ -7,6 +7,7 @@
 //! | the checks that a running server repeats, for its warnings | `monitor`; those of other nodes: `members` |
 //! | the steps of the self-test | `self_test/` |
 //! | the input of the checks | `deployment` |
+//! | the configuration file for the TURN relay | `coturn/` |
 //! | one check | the module with its name |
 
 mod calls;
@@ -14,6 +15,7 @@ mod certificates;
 mod clock;
 mod cluster;
 mod compliance;
+pub mod coturn;
 mod database;
 mod deployment;
 mod dns;

@@ -16,7 +16,7 @@ use super::{
     Finding, addresses_of,
     turn::{Client, TIMEOUT, TurnError},
 };
-use coturn::is_private;
+use crate::coturn::is_private;
 
 const SUBJECT: StaticText = StaticText("calls");
 

@@ -146,5 +146,5 @@ fn is_behind_nat(target: SocketAddr) -> io::Result<bool> {
     };
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(target)?;
-    Ok(coturn::is_private(socket.local_addr()?.ip()) && !coturn::is_private(target.ip()))
+    Ok(crate::coturn::is_private(socket.local_addr()?.ip()) && !crate::coturn::is_private(target.ip()))
 }
