@@ -35,7 +35,7 @@
 //! `matrix::critical_actions_require_the_password_again_and_others_do_not`, `audit` |
 //! | 219 | formula injection and secrets in exports | `files::no_cell_of_a_csv_export_…`,
 //! `files::a_long_export_is_complete_…`, `files::an_exported_account_…` |
-//! | 220 | hostile import files | the tests of `ops` (`portable`) and of the command line |
+//! | 220 | hostile import files | the tests of `testkit_ops` (`portable`) and of the command line |
 //! | 221 | server-side request forgery | The server only connects to the ACME authority that an owner sets, by HTTPS
 //! and without following redirects: `acme`, `files::urls_in_user_data_are_never_fetched`,
 //! `files::no_http_client_library_is_a_dependency` |
