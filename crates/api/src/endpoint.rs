@@ -1,4 +1,4 @@
-//! The adapter that makes an endpoint of each operation in the table of `ops`.
+//! The adapter that makes an endpoint of each operation that has a route.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +25,11 @@ use crate::{
     problem::Problem,
     request::{Values, parse},
 };
+
+/// Adds the routed operations of all crates to `table`. The REST API and the CLI are both generated from this list.
+pub fn declare(table: &mut impl Table) {
+    ops::declare(table);
+}
 
 /// An operation in the REST API.
 pub struct Endpoint {
@@ -60,7 +65,7 @@ pub(crate) struct Endpoints {
 impl Endpoints {
     pub(crate) fn new() -> Self {
         let mut endpoints = Self::default();
-        ops::declare(&mut endpoints);
+        declare(&mut endpoints);
         endpoints
     }
 

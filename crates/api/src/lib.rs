@@ -41,7 +41,7 @@ use ops::Services;
 use tokio_util::task::TaskTracker;
 
 pub use description::description;
-pub use endpoint::Endpoint;
+pub use endpoint::{Endpoint, declare};
 pub use local::LocalApi;
 pub use problem::Problem;
 pub use room_webhooks::room_webhook_router;

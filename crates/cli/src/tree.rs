@@ -159,7 +159,7 @@ struct Verb {
 impl Default for Commands {
     fn default() -> Self {
         let mut commands = Self(Vec::new());
-        ops::declare(&mut commands);
+        api::declare(&mut commands);
         for declare in [
             account::declare,
             archive::declare,

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use auth::{Authenticator, SystemRandom, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
+use certificates::{AcmeLocal, CertificateManager};
+use config::{Config, Configuration, mask_url};
 use integrations::Integrations;
 use ops::{
-    Services,
+    Services, Subsystems,
     audit::Audit,
     certificates::Acme,
     cluster::{ClusterLive, Clustering},
@@ -24,8 +26,6 @@ use sources::Sources;
 use storage::{Host, Storage, StorageError};
 
 use crate::links::Links;
-use certificates::{AcmeLocal, CertificateManager};
-use config::{Config, Configuration, mask_url};
 
 /// The authenticator, with the checked clock and the system's random source. Without a pepper, there are no login tokens.
 pub(crate) async fn authenticator(
@@ -163,6 +163,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         is_listening: answers_challenges,
     };
     Services {
+        subsystems: Subsystems::default(),
         import: ops::imports::RunningImport::default(),
         acme: Acme::new(storage.clone(), properties.clone(), Arc::new(acme)),
         authenticator: authenticator.clone(),

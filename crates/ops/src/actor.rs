@@ -109,7 +109,7 @@ impl Actor {
     }
 
     /// The actor of an admitted API request, which acts for this bare JID with this role.
-    pub(crate) fn program(grant: &Grant<(Jid, Role)>, name: String, ends_at: Option<Timestamp>) -> Self {
+    pub fn program(grant: &Grant<(Jid, Role)>, name: String, ends_at: Option<Timestamp>) -> Self {
         Self::Token {
             name,
             jid: grant.0.clone(),
@@ -190,7 +190,8 @@ impl Actor {
         is_allowed.then_some(()).ok_or(refusal)
     }
 
-    pub(crate) fn denied(&self, what: Text) -> OpsError {
+    /// The error for an actor who may not access `what`.
+    pub fn denied(&self, what: Text) -> OpsError {
         OpsError::Denied {
             actor: self.to_string(),
             what,

@@ -53,7 +53,7 @@ pub struct Entry {
 
 impl Entry {
     /// An entry about this object, such as the address of an account.
-    pub(crate) fn of(target: impl Into<String>) -> Self {
+    pub fn of(target: impl Into<String>) -> Self {
         Self {
             target: target.into(),
             ..Self::default()
@@ -69,7 +69,7 @@ impl Entry {
     }
 
     /// Adds the requested value.
-    pub(crate) fn after(self, after: impl Into<Option<String>>) -> Self {
+    pub fn after(self, after: impl Into<Option<String>>) -> Self {
         Self {
             after: after.into(),
             ..self
@@ -77,7 +77,7 @@ impl Entry {
     }
 
     /// Gives the entry another name than that of its operation.
-    pub(crate) fn named(self, name: &'static str) -> Self {
+    pub fn named(self, name: &'static str) -> Self {
         Self {
             name: Some(name),
             ..self
@@ -85,7 +85,7 @@ impl Entry {
     }
 
     /// Also writes a line to the server's log, if the operation succeeds.
-    pub(crate) fn logged(self, log: Log) -> Self {
+    pub fn logged(self, log: Log) -> Self {
         Self { log: Some(log), ..self }
     }
 }
@@ -133,8 +133,8 @@ impl Audit {
         result
     }
 
-    /// Like [`Audit::record`], for work that is no operation, such as a login.
-    pub(crate) async fn record_work<T>(
+    /// Runs and records work that is not an operation, such as a login.
+    pub async fn record_work<T>(
         &self,
         actor: &Actor,
         name: &'static str,
@@ -171,7 +171,7 @@ impl Audit {
     }
 
     /// Writes the entry of a failed login. [`Audit::update_outcome`] can change its outcome later.
-    pub(crate) async fn record_failed_login(&self, from: IpAddr, target: &str) -> Result<i64, OpsError> {
+    pub async fn record_failed_login(&self, from: IpAddr, target: &str) -> Result<i64, OpsError> {
         let entry = NewAuditEntry {
             actor: "nobody".to_owned(),
             address: Some(from.to_string()),
@@ -184,7 +184,7 @@ impl Audit {
     }
 
     /// Replaces the outcome of an entry that counts several events.
-    pub(crate) async fn update_outcome(&self, entry: i64, outcome: &str) -> Result<(), OpsError> {
+    pub async fn update_outcome(&self, entry: i64, outcome: &str) -> Result<(), OpsError> {
         Ok(self.storage.audit().update_outcome(entry, outcome).await?)
     }
 

@@ -291,7 +291,7 @@ impl From<crate::Denial> for OpsError {
 
 impl OpsError {
     /// Error for an unknown host. It names `hosts`, those that the actor may know.
-    pub(crate) fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {
+    pub fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {
         Self::NoHost {
             domain: domain.to_owned(),
             hosts: hosts.collect::<Vec<_>>().join(", "),
@@ -304,7 +304,7 @@ impl OpsError {
     }
 
     /// Of the errors of several properties, the first one. Otherwise this error.
-    pub(crate) fn first(self) -> Self {
+    pub fn first(self) -> Self {
         match &self {
             Self::Values(wrong) => wrong.values().next().cloned().unwrap_or(self),
             _ => self,

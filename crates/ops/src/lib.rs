@@ -9,6 +9,7 @@
 //! | actors and their roles | `actor` |
 //! | hosts and accounts by their addresses | `lookup` |
 //! | the parts of the server that operations work on | `services` |
+//! | the state of crates that declare their own operations | `subsystems` |
 //! | errors; their sentences | `error`; `error_text` |
 //! | the operations of one subject | the public module of this subject |
 
@@ -30,6 +31,7 @@ pub mod imports;
 pub mod integrations;
 pub mod invitations;
 pub mod logins;
+pub mod lookup;
 pub mod openfire_api;
 pub mod properties;
 pub mod pubsub;
@@ -42,9 +44,9 @@ pub mod sources;
 mod actor;
 mod error;
 mod error_text;
-mod lookup;
 mod operation;
 mod services;
+mod subsystems;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
@@ -55,7 +57,7 @@ pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
 pub use error::OpsError;
 pub use operation::{
     Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,
-    csv_line, cut_page, one_line, or_dash, parse_time, time, time_text, timestamp, yes_or_no,
+    csv_line, cut_page, one_line, or_dash, parse_time, prelude, time, time_text, timestamp, yes_or_no,
 };
 pub use services::Services;
 pub use setting::{self, Effect};
@@ -63,6 +65,7 @@ pub use storage::{
     COUNTED_ROWS_MAX, Health, Known, OriginKind, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
     StrangerPolicy, TableUsage,
 };
+pub use subsystems::{Subsystem, Subsystems};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&limits::Limit] = &[
@@ -78,7 +81,7 @@ pub const LIMITS: &[&limits::Limit] = &[
 /// XEPs about operations.
 pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];
 
-/// Shows a table all operations that have a route.
+/// Shows a table this crate's operations that have a route.
 pub fn declare(table: &mut impl Table) {
     abuse::declare(table);
     access::declare(table);

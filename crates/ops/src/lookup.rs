@@ -6,14 +6,16 @@ use storage::{Account, Host, HostId, Storage, StorageError};
 use crate::{Role, operation::prelude::*};
 
 /// An account with its address.
-pub(crate) struct FoundAccount {
-    pub(crate) jid: Jid,
-    pub(crate) account: Account,
+pub struct FoundAccount {
+    /// Bare JID.
+    pub jid: Jid,
+    /// The stored account.
+    pub account: Account,
 }
 
 impl Call<'_> {
     /// Finds a host whose data the actor may access.
-    pub(crate) async fn host(self, domain: &str) -> Result<HostId, OpsError> {
+    pub async fn host(self, domain: &str) -> Result<HostId, OpsError> {
         self.actor.require_host(domain)?;
         match self.storage.hosts().find(domain).await? {
             Some(host) => Ok(host),
@@ -22,7 +24,7 @@ impl Call<'_> {
     }
 
     /// Like [`Self::host`], with the settings of the host.
-    pub(crate) async fn host_details(self, domain: &str) -> Result<Host, OpsError> {
+    pub async fn host_details(self, domain: &str) -> Result<Host, OpsError> {
         self.actor.require_host(domain)?;
         let hosts = self.storage.hosts().list().await?;
         match hosts.into_iter().find(|host| host.domain == domain) {
@@ -40,13 +42,13 @@ impl Call<'_> {
     }
 
     /// Domains of the hosts that the actor may access. The default host comes first.
-    pub(crate) async fn domains(self) -> Result<Vec<String>, OpsError> {
+    pub async fn domains(self) -> Result<Vec<String>, OpsError> {
         let domains = self.storage.hosts().list().await?.into_iter().map(|host| host.domain);
         Ok(domains.filter(|domain| self.actor.reaches(domain)).collect())
     }
 
     /// The requested domain; by default that of the first host that the actor may access.
-    pub(crate) async fn domain_or_first(self, requested: Option<String>) -> Result<String, OpsError> {
+    pub async fn domain_or_first(self, requested: Option<String>) -> Result<String, OpsError> {
         match requested {
             Some(domain) => Ok(domain),
             None => Ok(self.domains().await?.into_iter().next().unwrap_or_default()),
@@ -63,7 +65,7 @@ impl Call<'_> {
     }
 
     /// Finds an account whose host the actor may access.
-    pub(crate) async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
+    pub async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.host(jid.domain()).await?;
         let account = self.storage.accounts().find(host, &local).await?;
@@ -72,7 +74,7 @@ impl Call<'_> {
     }
 
     /// Finds an account that the actor may change.
-    pub(crate) async fn account_to_change(self, address: &str) -> Result<FoundAccount, OpsError> {
+    pub async fn account_to_change(self, address: &str) -> Result<FoundAccount, OpsError> {
         let found = self.account(address).await?;
         self.require_account_change(&found.jid).await?;
         Ok(found)
@@ -102,13 +104,13 @@ impl Call<'_> {
     }
 
     /// Whether the account has a role.
-    pub(crate) async fn is_administrator(self, account: &Account) -> Result<bool, OpsError> {
+    pub async fn is_administrator(self, account: &Account) -> Result<bool, OpsError> {
         Ok(self.storage.administrators().role(account.id).await?.is_some())
     }
 }
 
 /// Finds an account; `None` if there is none with this address.
-pub(crate) async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<Account>, StorageError> {
+pub async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<Account>, StorageError> {
     let (Some(local), Some(host)) = (jid.local(), storage.hosts().find(jid.domain()).await?) else {
         return Ok(None);
     };
@@ -116,7 +118,7 @@ pub(crate) async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<
 }
 
 /// Parses a bare JID with a localpart, and perhaps spaces around it. Returns the JID and the localpart.
-pub(crate) fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
+pub fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
     let text = text.trim();
     let jid: Option<Jid> = text.parse().ok();
     let parts = jid
@@ -127,7 +129,7 @@ pub(crate) fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
 }
 
 /// The prepared form of a domain (RFC 7622), or the text itself if it is no domain.
-pub(crate) fn prepared_or_same(domain: &str) -> String {
+pub fn prepared_or_same(domain: &str) -> String {
     Jid::from_parts(None, domain, None).map_or_else(|_| domain.to_owned(), |jid| jid.domain().to_owned())
 }
 

@@ -8,9 +8,11 @@ use jiff::Timestamp;
 use mail::Mailer;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::Router;
+use sealing::Sealing;
 use storage::Storage;
 
 use crate::{
+    Subsystems,
     audit::Audit,
     certificates::{Acme, LocalCertificates, Vault},
     chat_page::ChatPage,
@@ -24,7 +26,6 @@ use crate::{
     server::ThisServer,
     sessions::SessionControl,
 };
-use sealing::Sealing;
 
 /// The parts of the server that operations work on. The console, the REST API and ad-hoc commands share them, and run
 /// operations with [`Services::call`].
@@ -80,6 +81,8 @@ pub struct Services {
     pub sources: Arc<sources::Sources>,
     /// The database.
     pub storage: Storage,
+    /// State of the crates that are built on this one.
+    pub subsystems: Subsystems,
 }
 
 impl Services {
@@ -89,7 +92,7 @@ impl Services {
     }
 
     /// Sends a chat message from the server to an administrator.
-    pub(crate) async fn tell(&self, administrator: &str, text: &str) {
+    pub async fn tell(&self, administrator: &str, text: &str) {
         if let (Some(router), Ok(to)) = (&self.router, administrator.parse::<Jid>()) {
             let message = Stanza::message(MessageType::Normal).from(to.to_domain()).to(to);
             router
@@ -99,7 +102,7 @@ impl Services {
     }
 
     /// The present time. Tests can set this clock.
-    pub(crate) fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         self.storage.now()
     }
 }

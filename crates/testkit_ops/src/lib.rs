@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::ServerFiles;
 use ops::{
-    Role, Services,
+    Role, Services, Subsystems,
     access::{GrantRole, RoleName},
     accounts::Password,
     audit::Audit,
@@ -120,6 +120,7 @@ impl Parts {
         let files = testkit::uploads::Uploads::new(&storage).files;
         let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
+            subsystems: Subsystems::default(),
             import: ops::imports::RunningImport::default(),
             acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
             certificates: Arc::new(NoFiles),

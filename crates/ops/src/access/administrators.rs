@@ -172,7 +172,7 @@ impl Operation for GrantRole {
 }
 
 /// The refusal to grant a role to an account that was imported with a weak password.
-pub(crate) fn weak_password() -> OpsError {
+pub fn weak_password() -> OpsError {
     OpsError::Refused(text!(
         "the imported password is too weak for an administrator: replace it with hearth account password, \
          then run hearth admin grant"
@@ -292,7 +292,8 @@ async fn present_role(storage: &Storage, account: AccountId) -> Result<Option<Ro
     })
 }
 
-pub(super) async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, OpsError> {
+/// Looks up an account by its bare JID.
+pub async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, OpsError> {
     let (jid, _) = account_address(address)?;
     let account = find_account(storage, &jid).await?;
     Ok(account.ok_or(OpsError::NoAccount(jid))?.id)

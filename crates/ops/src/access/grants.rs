@@ -116,7 +116,7 @@ pub(super) async fn successor(cx: Call<'_>, address: &str, leaver: AccountId) ->
 }
 
 /// A sentence that names the API tokens that outlast a password change, if there are any.
-pub(crate) fn token_reminder(names: &[String]) -> Option<Text> {
+pub fn token_reminder(names: &[String]) -> Option<Text> {
     if names.is_empty() {
         return None;
     }
@@ -163,7 +163,7 @@ impl Services {
     }
 
     /// Names of the account's unexpired API tokens.
-    pub(crate) async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
+    pub async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
         let mut tokens = self.storage.api_tokens().list().await?;
         tokens.retain(|token| {
             !token.has_expired && account.local() == Some(token.localpart.as_str()) && account.domain() == token.domain

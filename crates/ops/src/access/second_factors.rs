@@ -236,11 +236,11 @@ fn context(account: AccountId) -> String {
 }
 
 /// Removes spaces, which people copy together with the code.
-pub(crate) fn without_spaces(code: &str) -> String {
+pub fn without_spaces(code: &str) -> String {
     code.chars().filter(|character| !character.is_whitespace()).collect()
 }
 
 /// Decrypts the secret of an account's second factor.
-pub(crate) async fn decrypt_secret(sealing: &Sealing, account: AccountId, secret: &[u8]) -> Result<Vec<u8>, OpsError> {
+pub async fn decrypt_secret(sealing: &Sealing, account: AccountId, secret: &[u8]) -> Result<Vec<u8>, OpsError> {
     Ok(sealing.open(&context(account), secret).await?)
 }

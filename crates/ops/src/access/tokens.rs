@@ -278,12 +278,7 @@ impl Services {
 
     /// [`Self::token_actor`] with the barriers of `entry`.
     #[crate::boxed]
-    pub(crate) async fn token_actor_at(
-        &self,
-        entry: EntryPoint,
-        text: &str,
-        from: IpAddr,
-    ) -> Result<Actor, TokenError> {
+    pub async fn token_actor_at(&self, entry: EntryPoint, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
         let arrival = self.authenticator.arrive(entry, from)?;
         let failed = |error: storage::StorageError| TokenError::Failed(error.into());
         let scoped = text
@@ -348,7 +343,7 @@ impl TokenInfo {
 }
 
 /// Whether a text has the format of an API token without scopes.
-pub(crate) fn is_api_token(text: &str) -> bool {
+pub fn is_api_token(text: &str) -> bool {
     text.strip_prefix(PREFIX).and_then(Token::read).is_some()
 }
 

@@ -168,7 +168,7 @@ impl Command for RevokeDevice {
 
 impl FoundAccount {
     /// The devices that can log in or have a session, the last used first.
-    pub(crate) async fn devices(&self, services: &Services) -> Result<Vec<Device>, OpsError> {
+    pub async fn devices(&self, services: &Services) -> Result<Vec<Device>, OpsError> {
         let stored = services.storage.devices().list(self.account.id).await?;
         let has_unlisted_session = self.has_unlisted_session(services, &stored);
         let devices = stored.into_iter().filter_map(|device| {
@@ -195,7 +195,7 @@ impl FoundAccount {
     }
 
     /// Logs a device out.
-    pub(crate) async fn revoke_device(&self, services: &Services, id: DeviceId) -> Result<RevokedDevice, OpsError> {
+    pub async fn revoke_device(&self, services: &Services, id: DeviceId) -> Result<RevokedDevice, OpsError> {
         let device = services.storage.devices().revoke(self.account.id, id).await?;
         let device = device.ok_or(OpsError::NoDevice)?;
         services.sessions.access_changed(&self.jid, self.account.id).await;

@@ -107,7 +107,7 @@ impl Operation for ListAccounts {
 
 impl ListAccounts {
     /// The order, the prefix and the start of the page.
-    pub(super) fn filter(&self) -> Result<AccountFilter, OpsError> {
+    pub fn filter(&self) -> Result<AccountFilter, OpsError> {
         Ok(AccountFilter {
             prefix: self.prefix.trim().to_lowercase(),
             ..self.order.filter(self.descending, &self.page.after)?

@@ -23,7 +23,7 @@ pub enum Severity {
 
 impl Severity {
     /// A text about a certificate with this severity, as a command prints it.
-    pub(super) fn label(self, text: &impl Display) -> String {
+    pub fn label(self, text: &impl Display) -> String {
         match self {
             Self::Good => text.to_string(),
             Self::Warn => format!("warning: {text}"),

@@ -62,7 +62,8 @@ pub(crate) fn declare(table: &mut impl Table) {
 pub struct Clustering {
     storage: Storage,
     properties: Properties,
-    pub(crate) live: Arc<dyn ClusterLive>,
+    /// The running cluster.
+    pub live: Arc<dyn ClusterLive>,
     timeout: Duration,
     dead_after: Duration,
     snapshots: SharedSender,

@@ -381,7 +381,7 @@ fn matches_text(group: &storage::Group, text: &str) -> bool {
 
 /// Checks a group name. Names are sent in rosters, so they must be valid in XML. They are also parts of paths in the
 /// console, where browsers remove `.` and `..`, even if they are encoded.
-pub(crate) fn check_name(name: &str) -> Result<(), OpsError> {
+pub fn check_name(name: &str) -> Result<(), OpsError> {
     let has_wrong = name
         .chars()
         .any(|character| character.is_control() || matches!(character, '\u{fffe}' | '\u{ffff}'));

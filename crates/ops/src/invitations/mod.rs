@@ -395,10 +395,11 @@ impl Operation for MailPasswordLink {
 }
 
 /// Send a link for a new password that its user has asked for. Anybody can ask, so it lasts only an hour.
-pub(crate) struct MailResetLink {
-    pub(crate) found: FoundAccount,
+pub struct MailResetLink {
+    /// The account.
+    pub found: FoundAccount,
     /// The mail address.
-    pub(crate) to: String,
+    pub to: String,
 }
 
 impl Operation for MailResetLink {

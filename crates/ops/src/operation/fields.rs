@@ -7,7 +7,7 @@ use text::text;
 use crate::OpsError;
 
 /// Parses the ID in a field of a request. IDs are strings, because many languages cannot hold such large numbers.
-pub(crate) fn parse_id(id: &str, field: &'static str) -> Result<i64, OpsError> {
+pub fn parse_id(id: &str, field: &'static str) -> Result<i64, OpsError> {
     let why = || text!("This ID is not valid. Use an ID from the list.");
     id.parse().map_err(|_| OpsError::Malformed { field, why: why() })
 }

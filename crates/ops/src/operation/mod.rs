@@ -27,22 +27,23 @@ pub use route::{Body, Method, Route, Success};
 use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 
 /// The names that a file with operations needs.
-pub(crate) mod prelude {
-    pub(crate) use std::sync::Arc;
+pub mod prelude {
+    pub use std::sync::Arc;
 
-    pub(crate) use clap::{Args, ValueEnum};
-    pub(crate) use jiff::Timestamp;
-    pub(crate) use jobs::{Done, HOUR, Job, MINUTE};
-    pub(crate) use serde::{Deserialize, Serialize};
-    pub(crate) use text::{StaticText, Text, Translatable, counted, text};
-    pub(crate) use utoipa::ToSchema;
+    pub use clap::{Args, ValueEnum};
+    pub use jiff::Timestamp;
+    pub use jobs::{Done, HOUR, Job, MINUTE};
+    pub use serde::{Deserialize, Serialize};
+    pub use text::{StaticText, Text, Translatable, counted, text};
+    pub use utoipa::ToSchema;
 
-    pub(crate) use super::{
+    pub(crate) use super::fields::{in_future, read_time};
+    pub use super::{
         Call, Command, Download, Operation, Page, Printout, Route, Table, cut_page,
-        fields::{in_future, parse_id, read_time, time},
+        fields::{parse_id, time},
         or_dash, time_text, yes_or_no,
     };
-    pub(crate) use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
+    pub use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 }
 
 /// Something that an administrator can do. The type is the request.
@@ -106,8 +107,8 @@ impl<O> JsonOperation for O where
 /// A result that is too long for the memory. Without its end, it is not complete.
 pub type Download = BoxStream<'static, Result<Vec<u8>, OpsError>>;
 
-/// A reader of the table of operations: the REST API, or the command line. [`declare`](crate::declare) shows it all
-/// operations that have a route.
+/// A reader of the table of operations: the REST API, or the command line. [`declare`](crate::declare) shows it this
+/// crate's operations that have a route.
 pub trait Table {
     /// An operation without a command of its own.
     fn add<O: JsonOperation>(&mut self);
@@ -128,7 +129,7 @@ pub trait Table {
 pub struct Call<'a> {
     services: &'a Services,
     /// The person or program that has sent the request.
-    pub(crate) actor: &'a Actor,
+    pub actor: &'a Actor,
     /// Whether another operation made the request, and was itself authorised.
     pub(crate) is_nested: bool,
 }
@@ -154,7 +155,7 @@ impl Services {
 
 impl<'a> Call<'a> {
     /// Runs another operation for the same actor, with its own authorisation and its own entry in the audit log.
-    pub(crate) fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+    pub fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
         let nested = Self {
             is_nested: true,
             ..self

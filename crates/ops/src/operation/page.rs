@@ -38,7 +38,7 @@ impl Page {
     }
 
     /// The number of entries.
-    pub(crate) fn size(&self) -> Result<u32, OpsError> {
+    pub fn size(&self) -> Result<u32, OpsError> {
         Self::size_of(self.limit)
     }
 

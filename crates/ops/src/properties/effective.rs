@@ -68,7 +68,7 @@ impl Properties {
     ///
     /// # Errors
     /// If the stored value cannot be read: a change would lose its entries.
-    pub(crate) async fn effective_list(&self, name: &str) -> Result<Vec<String>, OpsError> {
+    pub async fn effective_list(&self, name: &str) -> Result<Vec<String>, OpsError> {
         let Some(held) = self.effective_values().await?.remove(name) else {
             return Ok(Vec::new());
         };

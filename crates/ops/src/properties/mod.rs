@@ -261,8 +261,9 @@ impl Properties {
     ///
     /// # Errors
     /// If the name is unknown.
+    /// Reads a property with its effective value.
     #[crate::boxed]
-    pub(crate) async fn get(&self, name: &str) -> Result<Property, OpsError> {
+    pub async fn get(&self, name: &str) -> Result<Property, OpsError> {
         let definition = self.definition(name)?;
         let held = self.effective_values().await?.remove(definition.name);
         let held = held.ok_or_else(|| no_property(&self.catalogue, name))?;
@@ -270,7 +271,7 @@ impl Properties {
     }
 
     /// Reason why a property cannot have this value now, if there is one.
-    pub(crate) fn refusal(&self, name: &str, text: &str) -> Option<OpsError> {
+    pub fn refusal(&self, name: &str, text: &str) -> Option<OpsError> {
         self.check_value(name, text).err()
     }
 
@@ -313,7 +314,8 @@ impl Properties {
         }
     }
 
-    pub(crate) fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
+    /// Looks up the declaration of a property.
+    pub fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
         self.catalogue
             .find(name)
             .ok_or_else(|| no_property(&self.catalogue, name))

@@ -86,7 +86,7 @@ pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsE
 }
 
 /// Parses the address of a room, which need not exist. Returns its service, too.
-pub(crate) async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
+pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
     let jid = address.trim().parse::<Jid>().ok();
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
     let jid = jid.ok_or_else(|| OpsError::NoRoomAddress(address.to_owned()))?;

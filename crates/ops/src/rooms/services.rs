@@ -249,7 +249,7 @@ fn in_use(domain: &str) -> OpsError {
 }
 
 /// The services of a host with their domains, the main one first.
-pub(crate) fn domains_of<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (String, RoomService)> + use<'a> {
+pub fn domains_of<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (String, RoomService)> + use<'a> {
     let main = cx.rooms.domain(&host.domain).map(|domain| (domain, host.id.into()));
     main.into_iter().chain(host.room_services.iter().map(|config| {
         let service = RoomService {

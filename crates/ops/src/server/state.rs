@@ -234,7 +234,7 @@ impl ThisServer {
 }
 
 /// Whether a name, or a wildcard name as in certificates, covers this host.
-pub(crate) fn covers(name: &str, host: &str) -> bool {
+pub fn covers(name: &str, host: &str) -> bool {
     // RFC 9525 §6.3: a wildcard stands for exactly one whole label.
     match name.strip_prefix("*.") {
         Some(domain) => host

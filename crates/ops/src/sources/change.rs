@@ -220,7 +220,7 @@ impl SourceChange {
     }
 
     /// Checks the change without making it.
-    pub(crate) async fn check(&self, cx: Call<'_>, host: &str, name: &str) -> Result<(), OpsError> {
+    pub async fn check(&self, cx: Call<'_>, host: &str, name: &str) -> Result<(), OpsError> {
         self.apply(cx, &mut stored(cx).await?.by_host(), host, name)
     }
 

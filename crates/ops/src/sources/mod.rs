@@ -341,6 +341,6 @@ impl From<SourceError> for OpsError {
 }
 
 /// Whether a host has a source with this name.
-pub(crate) async fn exists(cx: Call<'_>, host: &str, name: &str) -> Result<bool, OpsError> {
+pub async fn exists(cx: Call<'_>, host: &str, name: &str) -> Result<bool, OpsError> {
     Ok(find(&stored(cx).await?.by_host(), host, name).is_ok())
 }
