@@ -14,10 +14,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::MethodRouter,
 };
-use ops::{
-    Actor, Needs,
-    logins::{Login, Token},
-};
+use ops::{Actor, Needs, access::Token, logins::Login};
 
 use crate::{
     Console, cookies,

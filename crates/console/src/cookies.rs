@@ -8,7 +8,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse, Response},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ops::logins::Token;
+use ops::access::Token;
 use subtle::ConstantTimeEq;
 
 use crate::Channel;

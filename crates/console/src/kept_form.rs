@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderMap, HeaderName, StatusCode, header::ORIGIN, request::Parts},
     response::{IntoResponse, Response},
 };
-use ops::logins::Token;
+use ops::access::Token;
 
 use crate::{assets, error_page::rendered, fields::Fields, language::filters, pages::login::safe_path};
 

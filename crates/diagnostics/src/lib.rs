@@ -338,7 +338,7 @@ impl Finding {
     }
 }
 
-impl From<Finding> for ops::logins::Finding {
+impl From<Finding> for ops::server::Finding {
     fn from(found: Finding) -> Self {
         Self {
             severity: match found.level {

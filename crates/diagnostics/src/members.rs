@@ -4,7 +4,7 @@
 use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
 use cluster::{Cluster, NodeId, Task, TaskError, TaskTargets, Tasks};
-use ops::logins::Finding;
+use ops::server::Finding;
 use serde::{Deserialize, Serialize};
 use text::Text;
 

@@ -59,7 +59,7 @@ struct Results {
     clock: Option<Finding>,
     key: Option<Finding>,
     /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
-    senders: Vec<ops::logins::Finding>,
+    senders: Vec<ops::server::Finding>,
     /// Sources of accounts that do not answer this server.
     absent_sources: Vec<Finding>,
     /// Sources that were not fully taken over. Each member has all of them, from the database.
@@ -69,7 +69,7 @@ struct Results {
     /// The last self-test, from the database. `None` while the regular test is off.
     self_test: Option<SelfTest>,
     /// Problems of the other members, each with the name of its server.
-    others: Vec<(String, ops::logins::Finding)>,
+    others: Vec<(String, ops::server::Finding)>,
     ordered: OrderedCertificates,
 }
 
@@ -125,7 +125,7 @@ impl HealthMonitor {
     }
 
     /// Returns the latest results of this server, good and bad.
-    pub(crate) fn own_findings(&self) -> Vec<ops::logins::Finding> {
+    pub(crate) fn own_findings(&self) -> Vec<ops::server::Finding> {
         let results = self.results.lock();
         results
             .checks
@@ -155,7 +155,7 @@ impl HealthMonitor {
     }
 
     /// Replaces the problems of the other members.
-    pub(crate) fn set_others(&self, others: Vec<(String, ops::logins::Finding)>) {
+    pub(crate) fn set_others(&self, others: Vec<(String, ops::server::Finding)>) {
         self.results.lock().others = others;
     }
 

@@ -43,7 +43,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<sources::Settings>()
         .with::<cluster::Settings>()
         .with::<ops::certificates::AcmeSettings>()
-        .with::<ops::logins::ConsoleSettings>()
+        .with::<ops::access::ConsoleSettings>()
         .with::<ops::openfire_api::OpenfireApiSettings>()
         .with::<ops::audit::KeepSettings>()
         .with::<ops::server::DatabaseSettings>()

@@ -47,7 +47,7 @@ pub(crate) async fn authenticator(
         configured.set_password_rules(values.read());
         configured.set_allowed_networks(AllowedNetworks {
             users: values.read::<c2s::Settings>().allowed,
-            administrators: values.read::<ops::logins::ConsoleSettings>().allowed,
+            administrators: values.read::<ops::access::ConsoleSettings>().allowed,
             openfire_api: values.read::<ops::openfire_api::OpenfireApiSettings>().allowed,
         });
     });

@@ -7,7 +7,7 @@ use auth::Authenticator;
 use backup::ServerFiles;
 use ops::{
     Role, Services, Subsystems,
-    access::{GrantRole, RoleName},
+    access::{ConsoleSettings, GrantRole, RoleName},
     accounts::Password,
     audit::Audit,
     certificates::{
@@ -17,7 +17,7 @@ use ops::{
     cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
     federation::{NoComponents, NoRemoteServers},
     invitations::Invitations,
-    logins::{ConsoleSettings, Logins},
+    logins::Logins,
     properties::{Pins, Properties},
     rooms::NoRooms,
     server::{NoServer, ThisServer},

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use adhoc::Commands;
 use arc_swap::ArcSwap;
-use ops::{Actor, Role, Services, logins::ConsoleSettings};
+use ops::{Actor, Role, Services, access::ConsoleSettings};
 use protocol::{
     Element, ns,
     xep::data_forms::{Form, FormKind},

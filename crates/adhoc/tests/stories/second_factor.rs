@@ -1,6 +1,6 @@
 //! A password alone is not enough to administer the server from a chat client.
 
-use ops::logins::{ConsoleSettings, SecondFactorRule};
+use ops::access::{ConsoleSettings, SecondFactorRule};
 use protocol::{Element, sasl::scram::Hash};
 use testkit::test_router::Client;
 

@@ -10,8 +10,9 @@ use axum::{
 };
 use ops::{
     Needs, OpsError,
+    access::Token,
     accounts::Password,
-    logins::{LOGIN_MAX, LoginError, LoginStep, Token},
+    logins::{LOGIN_MAX, LoginError, LoginStep},
 };
 
 use crate::{

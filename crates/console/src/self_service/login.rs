@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{OpsError, logins::Token, self_service::User};
+use ops::{OpsError, access::Token, self_service::User};
 
 use super::{Answer, PATH, Visit, error_text};
 use crate::{

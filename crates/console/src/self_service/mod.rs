@@ -24,8 +24,8 @@ use axum::{
 };
 use ops::{
     OpsError,
+    access::Token,
     accounts::Password,
-    logins::Token,
     self_service::{CONFIRMATION_PATH, SelfService, User},
 };
 use tokio_util::task::TaskTracker;

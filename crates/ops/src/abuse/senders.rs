@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use antispam::{SenderCounts, SenderKind, Suspicion};
 use protocol::{Jid, jid::registrable_domain};
 
-use crate::{Role, Services, logins::Finding, lookup::find_account, operation::prelude::*};
+use crate::{Role, Services, lookup::find_account, operation::prelude::*, server::Finding};
 
 /// Maximum number of warnings about senders. The list has the others.
 const WARNINGS_MAX: usize = 10;

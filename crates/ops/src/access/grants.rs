@@ -4,7 +4,7 @@ use protocol::Jid;
 use storage::{AccountId, ChildGrant, GrantKind, Parent};
 
 use super::administrators::{account_id, stored_role};
-use crate::{Role, logins::Token, operation::prelude::*};
+use crate::{Role, access::Token, operation::prelude::*};
 
 /// Number of grants that a refusal names.
 const NAMED_MAX: usize = 20;

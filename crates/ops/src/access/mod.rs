@@ -2,12 +2,17 @@
 //! after failed logins.
 
 mod administrators;
+mod console;
 mod grants;
 mod lockouts;
+mod random_token;
+pub mod recovery;
 mod second_factors;
 mod tokens;
 
-pub use self::{administrators::*, grants::*, lockouts::*, second_factors::*, tokens::*};
+pub use self::{
+    administrators::*, console::*, grants::*, lockouts::*, random_token::Token, second_factors::*, tokens::*,
+};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {

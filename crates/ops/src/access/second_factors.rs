@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use auth::totp;
+use sealing::Sealing;
 use storage::{AccountId, SecondFactor};
 
 use super::administrators::account_id;
-use crate::{logins::recovery, lookup::account_address, operation::prelude::*};
-use sealing::Sealing;
+use crate::{access::recovery, lookup::account_address, operation::prelude::*};
 
 /// Time limit for confirming a new secret. It prevents somebody who finds the browser open later from
 /// taking the secret over.

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     Role, Services, Success,
+    access::Token,
     integrations::Scope,
-    logins::Token,
     lookup::{account_address, find_account},
     operation::prelude::*,
 };
@@ -190,7 +190,7 @@ impl Operation for CreateToken {
                 text!("Only an owner can have a token with scopes."),
             ));
         }
-        let token = Token::new();
+        let token = Token::generate();
         let (prefix, hash) = match scopes.is_empty() {
             true => (PREFIX, token.api_hash()),
             false => (SCOPED_PREFIX, token.scoped_hash()),

@@ -15,6 +15,7 @@ mod offline;
 mod person;
 mod portable;
 mod record;
+mod recovery;
 mod registrations;
 mod search;
 mod transfer;

@@ -3,12 +3,13 @@
 use std::fmt;
 
 use auth::PasswordError;
-pub use portable::Keys;
 use serde::{Deserialize, Serialize};
 use storage::{Account, Credentials};
 use text::text;
 
-use crate::{OpsError, accounts::password_keys, logins::random_code};
+use crate::{OpsError, access::recovery, accounts::password_keys};
+
+pub use portable::Keys;
 
 /// An account to be exported or imported. An imported one has a password or keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +156,7 @@ impl Password {
     /// Creates a random password that is easy to type.
     #[must_use]
     pub fn generate() -> Self {
-        Self(random_code())
+        Self(recovery::code())
     }
 
     /// Password in plain text.

@@ -9,7 +9,7 @@ use storage::{Host, WebhookRoom};
 
 use super::send::{as_post, send};
 use crate::{
-    logins::Token,
+    access::Token,
     operation::prelude::*,
     rooms::{domains_of, find_room, room_change},
 };
@@ -127,7 +127,7 @@ impl Operation for AddRoomWebhook {
                 max = WEBHOOKS_MAX
             )));
         }
-        let secret = Token::new();
+        let secret = Token::generate();
         let parent = cx.parent().await?;
         rooms
             .put_webhook(room.number(), name, &secret.webhook_hash(), &parent)

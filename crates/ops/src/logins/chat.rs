@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use storage::AccountId;
 
-use super::{LoginError, Logins, SecondFactorRule, login::unavailable};
-use crate::{Actor, OpsError, lookup::find_account};
+use super::{LoginError, Logins, login::unavailable};
+use crate::{Actor, OpsError, access::SecondFactorRule, lookup::find_account};
 
 impl Logins {
     /// Checks that the actor's address may administer this server (`console.allowed`).

@@ -4,6 +4,8 @@ use std::{path::PathBuf, pin::Pin};
 
 use text::Text;
 
+use crate::server::Finding;
+
 /// Functions of the process that the set-up uses.
 pub trait Install: Send + Sync {
     /// Present configuration, and which parts of it are fixed.
@@ -24,19 +26,6 @@ pub trait Install: Send + Sync {
 
 /// Future for the results of a check.
 pub type CheckResults<'a> = Pin<Box<dyn Future<Output = Vec<Finding>> + Send + 'a>>;
-
-/// Result of one check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
-    /// `good`, `warn` or `bad`.
-    pub severity: &'static str,
-    /// Object of the check.
-    pub subject: Text,
-    /// Result as text.
-    pub message: Text,
-    /// Remedy.
-    pub advice: Option<Text>,
-}
 
 /// Present configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]

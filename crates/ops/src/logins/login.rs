@@ -1,21 +1,21 @@
 //! Login at the console with a password and, if set up, a second factor; and confirmation of both before sensitive
 //! operations.
 
-use auth::totp;
 use std::net::IpAddr;
 
 use auth::{
     LoginKind,
     admission::{EntryPoint, Grant, Subject},
+    totp,
 };
 use protocol::{Jid, sasl::FailureCondition};
 use storage::{AccountId, PendingConsoleLogin};
 use text::{Text, Translatable, text};
 
-use super::{LoginError, LoginStep, Logins, Token, recovery};
+use super::{LoginError, LoginStep, Logins};
 use crate::{
     Actor, OpsError, Role,
-    access::{decrypt_secret, without_spaces},
+    access::{Token, decrypt_secret, recovery, without_spaces},
     accounts::Password,
     audit::Entry,
     lookup::account_address,
@@ -76,7 +76,7 @@ impl Logins {
             let (token, actor) = self.enter(grant).await?;
             return Ok(LoginStep::In(token, actor));
         }
-        let token = Token::new();
+        let token = Token::generate();
         let sessions = self.storage.console_sessions();
         let waits = sessions.wait(&token.hash(), **grant, &from.to_string()).await;
         if !waits.map_err(unavailable)? {
@@ -261,7 +261,7 @@ impl Logins {
     async fn enter(&self, grant: &Grant<(AccountId, i64)>) -> Result<(Token, Actor), LoginError> {
         let (account, _) = **grant;
         let from = grant.address();
-        let token = Token::new();
+        let token = Token::generate();
         let sessions = self.storage.console_sessions();
         let added = sessions
             .add(&token.hash(), **grant, &from.to_string(), self.limits())

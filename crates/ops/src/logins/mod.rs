@@ -5,22 +5,16 @@
 //! | active logins, and logging out | here |
 //! | logging in, and confirming the identity | `login` |
 //! | single sign-on | `sign_on` |
-//! | tokens in cookies | `token` |
 //! | commands from chat clients: allowed networks and second factor | `chat` |
-//! | recovery codes of second factors | `recovery` |
-//! | allowed networks | `access` |
 //! | failed logins in the audit log | `failed` |
 //! | set-up: domain, database, first administrator | `setup`, and its interface to the process: `install` |
 
-mod access;
 mod chat;
 mod failed;
 mod install;
 mod login;
-pub(crate) mod recovery;
 mod setup;
 mod sign_on;
-mod token;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -32,77 +26,20 @@ use auth::{
 use jiff::Timestamp;
 use limits::KeyedRate;
 use protocol::Jid;
-use setting::{Check, Choice, Properties, StaticText};
+use sealing::Sealing;
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
-use transport::Network;
-
-use failed::FailedLogins;
-
-pub(crate) use access::address_blocked;
-pub use install::{CheckResults, Configured, Finding, Install, Written};
-pub(crate) use recovery::code as random_code;
-pub use setup::{Applied, Setup, SetupInfo, SetupToken};
-pub(crate) use sign_on::SIGN_ONS;
-pub use token::Token;
 
 use crate::{
     Actor, OpsError, Role,
+    access::{ConsoleSettings, SecondFactorRule, Token},
     audit::{Audit, Entry},
 };
-use sealing::Sealing;
+use failed::FailedLogins;
 
-/// Settings of the console.
-#[derive(Debug, Clone, PartialEq, Eq, Properties)]
-pub struct ConsoleSettings {
-    /// Only time without activity counts. A login always ends after 12 hours.
-    #[property("console.idle_timeout_secs", "Administrators are logged out after", range = 60..=43_200)]
-    #[effects(LastingAccess)]
-    #[default(Duration::from_secs(900))]
-    pub idle_timeout: Duration,
-    /// Critical actions include granting rights and deleting. After this time, the console asks again for the password,
-    /// and for a code if a second factor is set up. 0: ask every time.
-    #[property("console.proof_lasts_secs", "Critical actions need the password again after", range = 0..=43_200)]
-    #[effects(LastingAccess, FullControl)]
-    #[default(Duration::from_secs(600))]
-    pub proof_lasts: Duration,
-    /// If required, administrators without a second factor must set one up before they can continue in the console.
-    #[property("console.second_factor", "Second factor for administrators")]
-    #[effects(LastingAccess, FullControl)]
-    #[default(SecondFactorRule::Optional)]
-    pub second_factor: SecondFactorRule,
-    /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
-    /// list the proxy in http.proxies.
-    #[property("console.allowed", "Networks that may use the console", list = Network::CHECK)]
-    #[effects(LastingAccess)]
-    pub allowed: Vec<Network>,
-    /// For example, the name of a proxy in front of the console. The console's addresses, this server's name, its
-    /// domains and the names in its certificate are always allowed.
-    #[property("console.hosts", "Additional host names for the console", list = HOST_NAMES)]
-    #[effects(LastingAccess)]
-    pub hosts: Vec<String>,
-    /// Serious warnings, such as a failed server or backup, go to all administrators who can see the whole server.
-    #[property("console.warning_messages", "Send serious warnings as chat messages")]
-    #[effects(none)]
-    #[default(true)]
-    pub sends_warnings: bool,
-}
-
-/// Rule for second factors.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SecondFactorRule {
-    /// Each administrator decides.
-    Optional,
-    /// Every administrator needs one, and must set it up before anything else.
-    Required,
-}
-
-impl Choice for SecondFactorRule {
-    const ALL: &[(Self, &str, StaticText)] = &[
-        (Self::Optional, "optional", StaticText("Optional")),
-        (Self::Required, "required", StaticText("Required")),
-    ];
-}
+pub use install::{CheckResults, Configured, Install, Written};
+pub use setup::{Applied, Setup, SetupInfo, SetupToken};
+pub(crate) use sign_on::SIGN_ONS;
 
 /// Maximum duration of a login, even without idle time.
 pub const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
@@ -323,11 +260,3 @@ fn actor(session: &Grant<ConsoleSession>, jid: Jid) -> Option<Actor> {
         address: Some(session.address()),
     })
 }
-
-pub(crate) const HOST_NAMES: Check = Check {
-    allowed: StaticText("host names without a port, such as \"console.example.org\""),
-    is_allowed: |text| {
-        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        (1..=253).contains(&text.len()) && text.bytes().all(is_name_byte)
-    },
-};

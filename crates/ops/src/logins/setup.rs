@@ -14,12 +14,13 @@ use storage::{DatabaseKind, RoleChange};
 use subtle::ConstantTimeEq;
 use text::{StaticText, text};
 
-use super::install::{Configured, Finding, Install, Written};
+use super::install::{Configured, Install, Written};
 use crate::{
     Actor, OpsError, Services,
     accounts::{AddAccount, DeleteAccount, Password},
     audit::Entry,
     lookup::{account_address, find_account},
+    server::Finding,
 };
 
 /// 144 bits: impossible to guess.

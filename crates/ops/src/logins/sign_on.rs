@@ -7,8 +7,8 @@ use limits::{Bound, Limit, Rate, Unit};
 use sources::{Attempt, SignedOn, SourceError};
 use text::{Translatable, text};
 
-use super::{LoginError, LoginStep, Logins, Token, login::unavailable};
-use crate::{Actor, OpsError, Services, lookup::find_account};
+use super::{LoginError, LoginStep, Logins, login::unavailable};
+use crate::{Actor, OpsError, Services, access::Token, lookup::find_account};
 
 /// Enough for an office behind one address.
 const RATE: Rate = Rate::per_second(2, 100);

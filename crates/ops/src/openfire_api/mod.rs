@@ -22,18 +22,18 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 use transport::Network;
 
+use crate::{
+    Role,
+    access::{ConsoleSettings, SecondFactorRule, TokenError, is_api_token},
+    accounts::Password,
+    logins::LoginError,
+    operation::prelude::*,
+};
+
 pub use accounts::*;
 pub use openfire::Counterpart;
 pub use protocol::Element;
 pub use rooms::*;
-
-use crate::{
-    Role,
-    access::{TokenError, is_api_token},
-    accounts::Password,
-    logins::{ConsoleSettings, LoginError, SecondFactorRule},
-    operation::prelude::*,
-};
 
 /// Name of the caller in the audit log. No API token can have it.
 const CALLER: &str = "Openfire API";

@@ -26,14 +26,15 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use sealing::Sealing;
+use setting::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use sources::redact_urls;
 use storage::{Audit, Scope, Storage};
 
+use crate::{access::address_blocked, cluster, operation::prelude::*};
+
 pub(crate) use self::dependent::{change_list, read_and_set};
 pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
-use crate::{cluster, logins::address_blocked, operation::prelude::*};
-use sealing::Sealing;
-use setting::{Applies, Catalogue, Definition, Kind, Value, nearest};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ListProperties>();

@@ -10,7 +10,7 @@ use protocol::Jid;
 use storage::DevicePassword;
 
 use super::{SelfService, User};
-use crate::{accounts::Password, logins::Token, lookup::find_account, operation::prelude::*};
+use crate::{access::Token, accounts::Password, lookup::find_account, operation::prelude::*};
 
 /// Time for the browser to load the chat page.
 const TICKET_LASTS: Duration = Duration::from_mins(2);
@@ -33,7 +33,7 @@ impl Services {
             return Err(auth::PasswordError::OutdatedLogin.into());
         }
 
-        let (ticket, expires_at) = (Token::new(), storage::later(self.now(), TICKET_LASTS));
+        let (ticket, expires_at) = (Token::generate(), storage::later(self.now(), TICKET_LASTS));
         let (accounts, account) = (self.storage.accounts(), (account.id, account.credentials_version));
         let is_added = accounts
             .add_user_session(&ticket.ticket_hash(), account, None, expires_at)

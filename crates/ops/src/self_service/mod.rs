@@ -28,16 +28,16 @@ use setting::Properties;
 use sources::SignedOn;
 use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
 
-pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
-pub(crate) use recovery::CONFIRMATION_MAILS;
-pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
-
 use crate::{
+    access::Token,
     accounts::{Device, Password},
-    logins::Token,
     lookup::{FoundAccount, prepared_or_same},
     operation::prelude::*,
 };
+
+pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
+pub(crate) use recovery::CONFIRMATION_MAILS;
+pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 /// Duration of a login with a password.
 const PASSWORD_LOGIN_LASTS: Duration = Duration::from_hours(1);
@@ -340,7 +340,10 @@ impl SelfService {
 
     async fn start_login(&self, grant: Grant<(AccountId, i64)>, source: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
-        let (token, lasts) = (Token::new(), source.map_or(PASSWORD_LOGIN_LASTS, |_| SIGN_ON_LASTS));
+        let (token, lasts) = (
+            Token::generate(),
+            source.map_or(PASSWORD_LOGIN_LASTS, |_| SIGN_ON_LASTS),
+        );
         let (accounts, expires_at) = (
             self.services.storage.accounts(),
             storage::later(self.services.now(), lasts),

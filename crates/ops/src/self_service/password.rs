@@ -11,10 +11,9 @@ use protocol::Jid;
 
 use super::{SelfService, User};
 use crate::{
-    access::token_reminder,
+    access::{Token, token_reminder},
     accounts::Password,
     invitations::MailResetLink,
-    logins::Token,
     lookup::{FoundAccount, find_account},
     operation::prelude::*,
 };

@@ -15,8 +15,8 @@ use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, 
 
 use super::{SelfService, User};
 use crate::{
+    access::Token,
     accounts::Password,
-    logins::Token,
     lookup::{FoundAccount, account_address, find_account},
     operation::prelude::*,
 };
@@ -176,7 +176,7 @@ impl SelfService {
     }
 
     async fn send_confirmation(&self, found: &FoundAccount, version: i64, address: &str) -> Result<(), OpsError> {
-        let token = Token::new();
+        let token = Token::generate();
         let hash = token.confirmation_hash();
         let request = RecoveryChange::Request {
             address,
@@ -244,31 +244,6 @@ impl SelfService {
             tracing::warn!(account = %jid, %error, "could not notify the previous recovery address");
         }
         Ok(())
-    }
-}
-
-impl FoundAccount {
-    /// The only address to which a password reset link may be mailed.
-    pub(crate) async fn active_recovery_address(&self, services: &Services) -> Result<Option<String>, OpsError> {
-        if !self.can_recover(services).await? {
-            return Ok(None);
-        }
-        let stored = services.storage.accounts().recovery_address(self.account.id).await?;
-        Ok(stored
-            .filter(|stored| !stored.is_suspended)
-            .map(|stored| stored.address))
-    }
-
-    /// Whether the password can be reset by email. Never for administrators: access to a mailbox must not yield a role.
-    pub(super) async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
-        let Self { jid, account } = self;
-        let has_mail_server = !services.mailer.settings().server.is_empty();
-        let has_own_password =
-            account.has_keys && services.authenticator.source_of(jid.domain(), &account.link).is_none();
-        if !has_mail_server || !has_own_password || account.is_locked(services.now()) {
-            return Ok(false);
-        }
-        Ok(services.storage.administrators().role(account.id).await?.is_none())
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod clock;
 mod database;
+mod finding;
 mod jobs;
 mod logs;
 mod mail;
@@ -12,7 +13,10 @@ mod warning_mails;
 mod warning_messages;
 mod warnings;
 
-pub use self::{clock::*, database::*, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*, warnings::*};
+pub use self::{
+    clock::*, database::*, finding::Finding, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*,
+    warnings::*,
+};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {

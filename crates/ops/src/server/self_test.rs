@@ -8,7 +8,7 @@ use jobs::Outcome;
 use setting::Properties;
 use storage::{Host, StorageError, StoredSelfTest};
 
-use crate::{logins::Finding, operation::prelude::*};
+use crate::{operation::prelude::*, server::Finding};
 
 /// Time from the start to the first test, and from a failed test to the next one.
 const TICK: Duration = Duration::from_mins(5);

@@ -7,12 +7,7 @@ use futures_util::future::BoxFuture;
 use storage::Storage;
 
 use super::SelfTestStep;
-use crate::{
-    Role,
-    certificates::Expiry,
-    logins::{ConsoleSettings, Finding},
-    operation::prelude::*,
-};
+use crate::{Role, access::ConsoleSettings, certificates::Expiry, operation::prelude::*, server::Finding};
 
 /// Show the server's version, hosts, listeners and certificates.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]

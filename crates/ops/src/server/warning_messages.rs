@@ -4,7 +4,7 @@ use jobs::Outcome;
 use tokio::sync::Mutex;
 
 use super::{ReadWarnings, warning_mails::WarningMails};
-use crate::{access::ListAdministrators, logins::Finding, operation::prelude::*};
+use crate::{access::ListAdministrators, operation::prelude::*, server::Finding};
 
 /// End of each chat message.
 const ABOUT: &str = "The console shows all warnings. The setting console.warning_messages turns these messages off.";

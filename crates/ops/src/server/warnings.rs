@@ -9,10 +9,9 @@ use crate::{
     Services,
     certificates::Severity,
     cluster::{ClusterSummary, FailedServer, NodeState, SlowServer},
-    logins::Finding,
     lookup::find_account,
     operation::prelude::*,
-    server::HealthWarnings,
+    server::{Finding, HealthWarnings},
 };
 
 /// Topic of the warning that a server is not ready because of its encryption key.

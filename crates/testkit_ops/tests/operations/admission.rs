@@ -14,10 +14,10 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::LocalBoxFuture;
 use ops::{
     Actor, Role,
-    access::{CreateToken, RoleName},
+    access::{CreateToken, RoleName, Token},
     integrations::AddRoomWebhook,
     invitations::{CreateInvitation, CreatePasswordLink},
-    logins::{LoginStep, Setup, Token},
+    logins::{LoginStep, Setup},
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
     self_service::SelfService,
 };

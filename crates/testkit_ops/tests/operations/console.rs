@@ -1,9 +1,8 @@
 //! Console logins, administrators and the audit log.
 
-use crate::Fixture;
-use std::ops::Deref;
 use std::{
     net::IpAddr,
+    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering},
@@ -13,17 +12,15 @@ use std::{
 use arc_swap::ArcSwap;
 use ops::{
     Actor, OpsError, Page, Role, Services,
-    access::{ListAdministrators, RevokeRole, RoleName},
+    access::{ConsoleSettings, ListAdministrators, RevokeRole, RoleName, Token},
     accounts::{DeleteAccount, UnlockAccount},
     audit::ListAuditLog,
-    logins::{
-        Applied, CheckResults, Configured, ConsoleSettings, Install, LoginError, LoginStep, Setup, Token, Written,
-    },
+    logins::{Applied, CheckResults, Configured, Install, LoginError, LoginStep, Setup, Written},
 };
 use storage::{Clock, Options, Storage};
 use testkit_ops::grant;
 
-use crate::{administrator, local, password};
+use crate::{Fixture, administrator, local, password};
 
 /// A clock that the test sets.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use auth::{
 use futures_util::future::join_all;
 use ops::{
     Role, Services,
-    access::ListLockouts,
-    logins::{Setup, Token},
+    access::{ListLockouts, Token},
+    logins::Setup,
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
     self_service::SelfService,
 };

@@ -1,17 +1,17 @@
 //! Second factors, and confirmation of the identity.
 
+use std::{net::IpAddr, time::Duration};
+
 use ops::{
     Actor, OpsError, Page, Role,
     access::{
-        BeginSecondFactor, ConfirmSecondFactor, RemoveSecondFactor, RenewRecoveryCodes, ShowEnrolment, ShowSecondFactor,
+        BeginSecondFactor, ConfirmSecondFactor, ConsoleSettings, RemoveSecondFactor, RenewRecoveryCodes,
+        SecondFactorRule, ShowEnrolment, ShowSecondFactor, Token,
     },
     audit::ListAuditLog,
-    logins::{ConsoleSettings, LoginError, LoginStep, SecondFactorRule, Token},
+    logins::{LoginError, LoginStep},
 };
 use sealing::{KeyStore, SecretKey};
-use std::net::IpAddr;
-use std::time::Duration;
-
 use storage::Clock;
 use testkit::authenticator_app::AuthenticatorApp;
 

@@ -8,10 +8,9 @@ use std::sync::{
 use ops::{
     Actor, OpsError, Role, Services,
     cluster::LocalClusterState,
-    logins::Finding,
     server::{
-        Certificate, CheckAgain, DismissWarning, HealthWarnings, ReadWarnings, RestoreWarning, Server, ServerLive,
-        ShowServer, ThisServer,
+        Certificate, CheckAgain, DismissWarning, Finding, HealthWarnings, ReadWarnings, RestoreWarning, Server,
+        ServerLive, ShowServer, ThisServer,
     },
 };
 use storage::{Credentials, NodeStatus, ServerState};

@@ -6,7 +6,7 @@ use axum::{
     http::{StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{OpsError, logins::Finding};
+use ops::{OpsError, server::Finding};
 
 use super::{FORM_EXPIRED, Step, apply::apply};
 use crate::{

@@ -14,7 +14,7 @@ pub(crate) fn codes() -> Vec<String> {
 }
 
 /// Hash for the database. Case, spaces and dashes do not matter.
-pub(crate) fn hash(code: &str) -> [u8; 32] {
+pub fn hash(code: &str) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(b"recovery");
     for byte in code.bytes().filter(u8::is_ascii_alphanumeric) {

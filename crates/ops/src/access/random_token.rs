@@ -10,7 +10,9 @@ use sha2::{Digest, Sha256};
 pub struct Token([u8; 32]);
 
 impl Token {
-    pub(crate) fn new() -> Self {
+    /// Generates a random token.
+    #[must_use]
+    pub fn generate() -> Self {
         Self(secure_random::bytes())
     }
 
@@ -40,7 +42,7 @@ impl Token {
     }
 
     /// Hash for the database.
-    pub(super) fn hash(&self) -> [u8; 32] {
+    pub fn hash(&self) -> [u8; 32] {
         self.derived(b"session")
     }
 
@@ -60,22 +62,22 @@ impl Token {
     }
 
     /// Hash for the database, for logins at the page for users.
-    pub(crate) fn user_hash(&self) -> [u8; 32] {
+    pub fn user_hash(&self) -> [u8; 32] {
         self.derived(b"user")
     }
 
     /// Hash for the database, for links that confirm a recovery address.
-    pub(crate) fn confirmation_hash(&self) -> [u8; 32] {
+    pub fn confirmation_hash(&self) -> [u8; 32] {
         self.derived(b"recovery address")
     }
 
     /// Hash for the database, for tickets that open the chat page.
-    pub(crate) fn ticket_hash(&self) -> [u8; 32] {
+    pub fn ticket_hash(&self) -> [u8; 32] {
         self.derived(b"chat ticket")
     }
 
     /// Secret from which the chat page's password is made. The login token cannot be computed from it.
-    pub(crate) fn chat_key(&self) -> [u8; 32] {
+    pub fn chat_key(&self) -> [u8; 32] {
         self.derived(b"chat")
     }
 
@@ -99,9 +101,9 @@ mod tests {
 
     #[test]
     fn token_is_parsed_from_its_text_and_invalid_texts_are_refused() {
-        let token = Token::new();
+        let token = Token::generate();
         assert_eq!(Token::read(&token.reveal()).as_ref(), Some(&token));
-        assert_ne!(Token::new(), token);
+        assert_ne!(Token::generate(), token);
         for text in [
             "",
             "x",
@@ -115,13 +117,13 @@ mod tests {
 
     #[test]
     fn derived_values_differ_by_purpose_and_hide_the_token() {
-        let token = Token::new();
+        let token = Token::generate();
         assert_ne!(token.csrf(), token.reveal());
         assert_ne!(token.derived(b"csrf"), token.hash());
         assert_eq!(token.csrf(), token.csrf());
         assert_eq!(token.sign("a"), token.sign("a"));
         assert_ne!(token.sign("a"), token.sign("b"));
-        assert_ne!(token.sign("a"), Token::new().sign("a"));
+        assert_ne!(token.sign("a"), Token::generate().sign("a"));
         assert!(!format!("{token:?}").contains(&token.reveal()));
     }
 }

@@ -1,12 +1,73 @@
-//! Network restrictions for the console and the API.
+//! Console settings, including the network restrictions that also apply to the API.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use auth::admission::{AllowedNetworks, EntryPoint};
+use setting::{Check, Choice, Properties, StaticText, Value};
 use transport::Network;
 
-use crate::{Actor, logins::ConsoleSettings};
-use setting::Value;
+use crate::Actor;
+
+/// Settings of the console.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct ConsoleSettings {
+    /// Only time without activity counts. A login always ends after 12 hours.
+    #[property("console.idle_timeout_secs", "Administrators are logged out after", range = 60..=43_200)]
+    #[effects(LastingAccess)]
+    #[default(Duration::from_secs(900))]
+    pub idle_timeout: Duration,
+    /// Critical actions include granting rights and deleting. After this time, the console asks again for the password,
+    /// and for a code if a second factor is set up. 0: ask every time.
+    #[property("console.proof_lasts_secs", "Critical actions need the password again after", range = 0..=43_200)]
+    #[effects(LastingAccess, FullControl)]
+    #[default(Duration::from_secs(600))]
+    pub proof_lasts: Duration,
+    /// If required, administrators without a second factor must set one up before they can continue in the console.
+    #[property("console.second_factor", "Second factor for administrators")]
+    #[effects(LastingAccess, FullControl)]
+    #[default(SecondFactorRule::Optional)]
+    pub second_factor: SecondFactorRule,
+    /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
+    /// list the proxy in http.proxies.
+    #[property("console.allowed", "Networks that may use the console", list = Network::CHECK)]
+    #[effects(LastingAccess)]
+    pub allowed: Vec<Network>,
+    /// For example, the name of a proxy in front of the console. The console's addresses, this server's name, its
+    /// domains and the names in its certificate are always allowed.
+    #[property("console.hosts", "Additional host names for the console", list = HOST_NAMES)]
+    #[effects(LastingAccess)]
+    pub hosts: Vec<String>,
+    /// Serious warnings, such as a failed server or backup, go to all administrators who can see the whole server.
+    #[property("console.warning_messages", "Send serious warnings as chat messages")]
+    #[effects(none)]
+    #[default(true)]
+    pub sends_warnings: bool,
+}
+
+/// Rule for second factors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecondFactorRule {
+    /// Each administrator decides.
+    Optional,
+    /// Every administrator needs one, and must set it up before anything else.
+    Required,
+}
+
+impl Choice for SecondFactorRule {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Optional, "optional", StaticText("Optional")),
+        (Self::Required, "required", StaticText("Required")),
+    ];
+}
+
+/// Validates a host name in a property.
+pub const HOST_NAMES: Check = Check {
+    allowed: StaticText("host names without a port, such as \"console.example.org\""),
+    is_allowed: |text| {
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        (1..=253).contains(&text.len()) && text.bytes().all(is_name_byte)
+    },
+};
 
 /// Property with the allowed networks.
 const ALLOWED: &str = "console.allowed";

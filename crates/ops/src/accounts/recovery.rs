@@ -1,0 +1,28 @@
+//! Eligibility for a password reset by email.
+
+use crate::{OpsError, Services, lookup::FoundAccount};
+
+impl FoundAccount {
+    /// The only address to which a password reset link may be mailed.
+    pub async fn active_recovery_address(&self, services: &Services) -> Result<Option<String>, OpsError> {
+        if !self.can_recover(services).await? {
+            return Ok(None);
+        }
+        let stored = services.storage.accounts().recovery_address(self.account.id).await?;
+        Ok(stored
+            .filter(|stored| !stored.is_suspended)
+            .map(|stored| stored.address))
+    }
+
+    /// Whether the password can be reset by email. Never for administrators: access to a mailbox must not yield a role.
+    pub async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
+        let Self { jid, account } = self;
+        let has_mail_server = !services.mailer.settings().server.is_empty();
+        let has_own_password =
+            account.has_keys && services.authenticator.source_of(jid.domain(), &account.link).is_none();
+        if !has_mail_server || !has_own_password || account.is_locked(services.now()) {
+            return Ok(false);
+        }
+        Ok(services.storage.administrators().role(account.id).await?.is_none())
+    }
+}

@@ -1,0 +1,16 @@
+//! Check results, as the console shows them.
+
+use text::Text;
+
+/// Result of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// `good`, `warn` or `bad`.
+    pub severity: &'static str,
+    /// Object of the check.
+    pub subject: Text,
+    /// Result as text.
+    pub message: Text,
+    /// Remedy.
+    pub advice: Option<Text>,
+}
