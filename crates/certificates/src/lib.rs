@@ -1,25 +1,30 @@
 //! Certificates of this server, and trusted authorities. Certificates come from the configuration, from an import by an
-//! administrator, from an authority by ACME, or are self-signed. The operations for administrators are in `ops`.
+//! administrator, from an authority by ACME, or are self-signed.  
 //!
 //! | to find | look in |
 //! |---|---|
 //! | files of certificates and of trusted authorities | here |
 //! | importing, requesting and activating a certificate | `manager`; messages for refused ones: `refusal` |
+//! | operations for administrators | `operations/`, `acme/operations` |
 //! | certificates that all servers of a cluster share | `shared` |
 //! | ordering and renewing certificates | `acme/`; recognising them: `ordered` |
 
 mod acme;
 mod manager;
+mod operations;
 mod ordered;
 mod refusal;
 mod shared;
 
 use std::path::PathBuf;
 
+// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+use async_recursion::async_recursion as boxed;
 use transport::{CertificateError, CertificateFiles, CertificateFolder, RevocationLists, TrustAnchors};
 
-pub use acme::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, challenge_router};
+pub use acme::*;
 pub use manager::CertificateManager;
+pub use operations::*;
 pub use ordered::OrderedCertificates;
 pub use shared::SharedCertificates;
 

@@ -7,10 +7,10 @@ use ops::{
     accounts::Password,
     certificates::{
         CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, ChainTrust,
-        CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, LocalCertificates, RequestInfo, RevocationListInfo,
-        RevokedCertificate,
+        CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, RequestInfo, RevocationListInfo, RevokedCertificate,
     },
     cluster::NodeReply,
+    timestamp,
 };
 use parking_lot::Mutex;
 use router::Router;
@@ -25,7 +25,7 @@ use super::{
     Origins, read_trust_anchors,
     refusal::{check_dates, is_domain, is_key_error, refuse, refuse_without_field},
 };
-use ops::timestamp;
+use crate::LocalCertificates;
 
 /// The certificates of this server.
 #[derive(Clone)]

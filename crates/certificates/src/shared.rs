@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use jobs::{Done, Job};
-use ops::{OpsError, certificates::Vault};
+use ops::OpsError;
 use storage::{Changes, StoredCertificate};
 use text::{StaticText, text};
 
-use crate::CertificateManager;
+use crate::{CertificateManager, Vault};
 
 /// Task that installs shared certificates.
 #[derive(Clone)]

@@ -6,13 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::Args;
-use ops::{
-    accounts::Password,
-    certificates::{
-        AcmeOverview, ChangeAcme, ImportCertificate, InstalledCertificate, OrderCertificate, PEM_BYTES_MAX, ShowAcme,
-    },
+use certificates::{
+    AcmeOverview, ChangeAcme, ImportCertificate, InstalledCertificate, OrderCertificate, PEM_BYTES_MAX, ShowAcme,
 };
+use clap::Args;
+use ops::accounts::Password;
 
 use crate::{Client, Commands, Failure, tree::Handmade};
 

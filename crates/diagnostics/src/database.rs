@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ::certificates::OrderedCertificates;
-use ops::{certificates::AcmeSettings, cluster::CLUSTER_ENABLED};
+use certificates::{AcmeSettings, OrderedCertificates};
+use ops::cluster::CLUSTER_ENABLED;
 use sealing::{KeyStore as _, SealError};
 use setting::{Value, Values};
 use storage::{Inspection, Options, Storage, StorageError};

@@ -3,14 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ::certificates::{CertificateManager, OrderedCertificates, Origins};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::{BackupSettings, LastBackup};
+use certificates::{Acme, CertificateManager, OrderedCertificates, Origins};
 use jiff::Timestamp;
 use ops::{
     Services,
-    certificates::{Acme, Severity},
+    certificates::Severity,
     server::{Certificate, HealthWarnings, KEY_TOPIC, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;

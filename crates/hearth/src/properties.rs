@@ -42,7 +42,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<transport::TlsSettings>()
         .with::<sources::Settings>()
         .with::<cluster::Settings>()
-        .with::<ops::certificates::AcmeSettings>()
+        .with::<certificates::AcmeSettings>()
         .with::<ops::access::ConsoleSettings>()
         .with::<ops::openfire_api::OpenfireApiSettings>()
         .with::<ops::audit::KeepSettings>()

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use auth::{Authenticator, SystemRandom, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
-use certificates::{AcmeLocal, CertificateManager};
+use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
 use config::{Config, Configuration, mask_url};
 use integrations::Integrations;
 use ops::{
     Services, Subsystems,
     audit::Audit,
-    certificates::Acme,
     cluster::{ClusterLive, Clustering},
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
@@ -163,9 +162,10 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         is_listening: answers_challenges,
     };
     Services {
-        subsystems: Subsystems::default(),
+        subsystems: Subsystems::default()
+            .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
+            .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
         import: ops::imports::RunningImport::default(),
-        acme: Acme::new(storage.clone(), properties.clone(), Arc::new(acme)),
         authenticator: authenticator.clone(),
         backups: Keeper::new(KeeperParts {
             storage: storage.clone(),
@@ -174,7 +174,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             data_dir: config.data_dir.clone(),
             server: config.node_name.clone(),
         }),
-        certificates: Arc::new(certificates.clone()),
         chat_page: links.chat_page.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,

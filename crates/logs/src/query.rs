@@ -115,13 +115,14 @@ pub const SWITCHED_LEVELS_MAX: usize = 16;
 
 /// Modules whose level can be changed. Third-party crates are excluded: from `debug` on, their lines may contain
 /// secrets.
-pub const LOG_TARGETS: [&str; 31] = [
+pub const LOG_TARGETS: [&str; 32] = [
     "acme",
     "api",
     "archive",
     "auth",
     "bosh",
     "c2s",
+    "certificates",
     "cluster",
     "commands",
     "component",

@@ -88,7 +88,6 @@ pub fn declare(table: &mut impl Table) {
     accounts::declare(table);
     audit::declare(table);
     backup::declare(table);
-    certificates::declare(table);
     cluster::declare(table);
     compliance::declare(table);
     federation::declare(table);

@@ -14,7 +14,6 @@ use storage::Storage;
 use crate::{
     Subsystems,
     audit::Audit,
-    certificates::{Acme, LocalCertificates, Vault},
     chat_page::ChatPage,
     cluster::Clustering,
     federation::{ComponentControl, RemoteServerControl},
@@ -31,16 +30,12 @@ use crate::{
 /// operations with [`Services::call`].
 #[derive(Clone)]
 pub struct Services {
-    /// Certificates from ACME authorities.
-    pub acme: Acme,
     /// The audit log.
     pub audit: Audit,
     /// Passwords, and failed logins.
     pub authenticator: Authenticator,
     /// Backups that the servers keep.
     pub backups: backup::Keeper,
-    /// Certificate files of this server.
-    pub certificates: Arc<dyn LocalCertificates>,
     /// The chat page.
     pub chat_page: ChatPage,
     /// The cluster.
@@ -86,11 +81,6 @@ pub struct Services {
 }
 
 impl Services {
-    /// The certificates and ACME accounts in the database.
-    pub(crate) fn vault(&self) -> Vault {
-        Vault::new(self.storage.clone(), self.sealing.clone())
-    }
-
     /// Sends a chat message from the server to an administrator.
     pub async fn tell(&self, administrator: &str, text: &str) {
         if let (Some(router), Ok(to)) = (&self.router, administrator.parse::<Jid>()) {

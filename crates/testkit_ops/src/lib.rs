@@ -5,14 +5,13 @@ use std::{collections::BTreeMap, future::ready, path::PathBuf, sync::Arc};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::ServerFiles;
+use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
 use ops::{
     Role, Services, Subsystems,
     access::{ConsoleSettings, GrantRole, RoleName},
     accounts::Password,
     audit::Audit,
-    certificates::{
-        Acme, AcmeDirectory, CertificateAction, CertificateAnswer, CertificateRefusal, LocalAcme, LocalCertificates,
-    },
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     chat_page::{ChatPage, ChatPageParts},
     cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
     federation::{NoComponents, NoRemoteServers},
@@ -120,10 +119,14 @@ impl Parts {
         let files = testkit::uploads::Uploads::new(&storage).files;
         let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
-            subsystems: Subsystems::default(),
+            subsystems: Subsystems::default()
+                .with::<dyn LocalCertificates>(Arc::new(NoFiles))
+                .with(Arc::new(Acme::new(
+                    storage.clone(),
+                    properties.clone(),
+                    Arc::new(NoFiles),
+                ))),
             import: ops::imports::RunningImport::default(),
-            acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
-            certificates: Arc::new(NoFiles),
             chat_page: ChatPage::new(ChatPageParts {
                 directories: Vec::new(),
                 domains: Arc::default(),

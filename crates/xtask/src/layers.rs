@@ -87,7 +87,16 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("axum", &["web", "console", "api", "certificates"]),
     (
         "utoipa",
-        &["setting", "events", "logs", "sources", "integrations", "ops", "api"],
+        &[
+            "setting",
+            "events",
+            "logs",
+            "sources",
+            "integrations",
+            "ops",
+            "certificates",
+            "api",
+        ],
     ),
 ];
 
@@ -103,7 +112,10 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
 const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[("protocol", &["tokio", "mio", "socket2", "rustls"])];
 
 /// Crates that may use no other crate of the workspace than these.
-const ONLY: &[(&str, &[&str])] = &[("console", &["ops", "text", "secure_random"]), ("api", &["ops"])];
+const ONLY: &[(&str, &[&str])] = &[
+    ("console", &["ops", "text", "secure_random", "certificates"]),
+    ("api", &["ops", "certificates"]),
+];
 
 /// Forbidden dependencies in the workspace, one sentence each.
 pub(crate) fn violations(metadata: &Metadata) -> Vec<String> {

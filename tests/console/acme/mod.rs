@@ -371,7 +371,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, PAGE, "rateLimited: too many new orders recently", TIMEOUT)?;
     let told = fixture.hearth(&["certificate", "acme", "status", "--json"])?;
-    let told: ops::certificates::AcmeOverview = serde_json::from_str(&told)?;
+    let told: certificates::AcmeOverview = serde_json::from_str(&told)?;
     let host = told.hosts.iter().find(|host| host.host == DOMAIN).unwrap();
     let wait = host.next_at.unwrap().as_microsecond() - host.failed_at.unwrap().as_microsecond();
     assert!((7_195_000_000..=7_205_000_000).contains(&wait), "{host:?}");

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use instant_acme::{AccountCredentials, ExternalAccountKey};
-use ops::certificates::binding_key;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 
 use super::{Failure, client::Client};
+use crate::binding_key;
 
 /// An existing account, ready to order certificates.
 pub(super) struct Account {

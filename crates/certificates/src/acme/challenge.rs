@@ -10,10 +10,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ops::{OpsError, certificates::Acme};
+use ops::OpsError;
 use tokio::sync::Semaphore;
-
 use web::HttpLimits;
+
+use crate::Acme;
 
 #[derive(Clone)]
 struct ChallengeState {

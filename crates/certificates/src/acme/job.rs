@@ -1,17 +1,12 @@
 //! Task that orders certificates, one after the other. In a cluster only the senior node orders. Servers that share a
 //! database without clustering claim each host first, so that only one of them orders.
 
-use ops::certificates::LocalCertificates as _;
 use std::{sync::Arc, time::Duration};
 
-use super::{Account, ExternalAccountBinding, Failure, Issued, Kind, NewAccount};
 use cluster::Fence;
 use jiff::Timestamp;
 use jobs::{Done, Job, Outcome};
-use ops::{
-    OpsError, Services,
-    certificates::{AcmeRefusal, AcmeSettings, AcmeWork, DueHost, Vault},
-};
+use ops::{OpsError, Services};
 use rustls::ClientConfig;
 use storage::{Changes, Host};
 use text::StaticText;
@@ -19,7 +14,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::{check_chain, parse_pair};
 
-use super::AcmeLocal;
+use super::{
+    Account, AcmeLocal, ExternalAccountBinding, Failure, Issued, Kind, NewAccount, operations::agree_as_configured,
+};
+use crate::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, DueHost, LocalCertificates as _, Vault};
 
 /// Task that orders certificates.
 pub struct AcmeJob {
@@ -62,11 +60,11 @@ impl AcmeJob {
             return Ok(Done::skipped());
         }
         if self.agrees_to_terms
-            && let Err(error) = self.services.agree_as_configured().await
+            && let Err(error) = agree_as_configured(&self.services).await
         {
             tracing::warn!(target: "acme", %error, "could not agree to the terms of the authority; retrying");
         }
-        let work = self.services.acme.work().await?;
+        let work = self.services.subsystem::<Acme>().work().await?;
         if work.due.is_empty() {
             return Ok(Done::skipped().again_in(next_check(&work)));
         }
@@ -93,12 +91,12 @@ impl AcmeJob {
         refused: &mut Option<Failure>,
     ) -> Result<(), OpsError> {
         let (host, claim_id) = (&wanted.host, secure_random::hex_id());
-        if !self.services.acme.claim(host, &claim_id).await? {
+        if !self.services.subsystem::<Acme>().claim(host, &claim_id).await? {
             return Ok(());
         }
         let order = timeout(ORDER_TIMEOUT, self.order(settings, host, refused));
         let Some(ordered) = self.stop.run_until_cancelled(order).await else {
-            return self.services.acme.give_up(host, &claim_id).await;
+            return self.services.subsystem::<Acme>().give_up(host, &claim_id).await;
         };
         let failure = match ordered.unwrap_or_else(|_| Err(Failure::timed_out())) {
             Ok(Issued { chain, key }) => match self.vault.issued(host, &claim_id, &chain, &key).await {
@@ -122,7 +120,10 @@ impl AcmeJob {
             why: failure.why,
             retry_after: failure.retry_after,
         };
-        self.services.acme.failed(wanted, &claim_id, &refusal).await?;
+        self.services
+            .subsystem::<Acme>()
+            .failed(wanted, &claim_id, &refusal)
+            .await?;
         tracing::error!(target: "acme", host = host.domain, why = refusal.why, "certificate order failed");
         Ok(())
     }
@@ -144,7 +145,7 @@ impl AcmeJob {
             .map_err(|_| Failure::new(format!("{} is not a valid DNS name", host.domain)))?;
         tracing::info!(target: "acme", host = host.domain, directory = settings.directory, "ordering a certificate");
         let services = self.handler.certificates.service_domains(&host.domain);
-        let issued = account.order(&name, &services, &self.services.acme).await;
+        let issued = account.order(&name, &services, self.services.subsystem::<Acme>()).await;
         if let Err(failure) = &issued
             && failure.kind == Kind::NoAccount
         {

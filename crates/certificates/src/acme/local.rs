@@ -1,12 +1,9 @@
 //! This server's connection to certificate authorities.
 
-use ops::{
-    certificates::{AcmeDirectory, LocalAcme},
-    cluster::NodeReply,
-};
+use ops::cluster::NodeReply;
 use text::Text;
 
-use crate::CertificateManager;
+use crate::{AcmeDirectory, CertificateManager, LocalAcme};
 
 /// ACME services of this server.
 #[derive(Clone)]

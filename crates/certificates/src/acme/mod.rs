@@ -4,6 +4,9 @@
 //! |---|---|
 //! | the job that orders certificates, on one server of the cluster | `job` |
 //! | this server's part in the operations of administrators | `local` |
+//! | operations; the state that they report | `operations`; `info` |
+//! | the renewal schedule; claiming an order | `plan`; `work` |
+//! | encrypted keys and accounts | `vault` |
 //! | the page with the answers to challenges | `challenge` |
 //! | the protocol: an authority's directory, an account, an order | `directory`, `account`, `order` |
 //! | requests with limits; errors | `client`; `failure` |
@@ -13,14 +16,151 @@ mod challenge;
 mod client;
 mod directory;
 mod failure;
+mod info;
 mod job;
 mod local;
+mod operations;
 mod order;
+mod plan;
+mod settings;
+mod vault;
+mod work;
+
+use ops::{Subsystem, certificates::Severity, cluster::NodeReply, prelude::*, properties::Properties};
+use storage::{AcmeOrder, CertificateOrigin, Host, Storage, StoredCertificate};
 
 use account::{Account, ExternalAccountBinding, NewAccount};
-pub use challenge::{CHALLENGE_LIMITS, challenge_router};
 use directory::fetch_directory;
 use failure::{Failure, Kind};
+use order::Issued;
+
+pub use self::{info::*, operations::*, settings::*, vault::*, work::*};
+pub use challenge::{CHALLENGE_LIMITS, challenge_router};
 pub use job::AcmeJob;
 pub use local::AcmeLocal;
-use order::Issued;
+
+/// The state of automatic certificates.
+#[derive(Clone)]
+pub struct Acme {
+    storage: Storage,
+    properties: Properties,
+    here: Arc<dyn LocalAcme>,
+}
+
+/// Connection to authorities, and configuration of this server.
+pub trait LocalAcme: Send + Sync {
+    /// Requirements of the authority with this directory. The error is a clause for the operator.
+    fn requirements<'a>(&'a self, directory: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>>;
+
+    /// Whether this server answers challenges.
+    fn is_listening(&self) -> bool;
+
+    /// Whether the configuration names this host's certificate.
+    fn is_configured(&self, host: &str) -> bool;
+}
+
+/// All data about orders, read from the database at once.
+struct Found {
+    settings: AcmeSettings,
+    consent: Option<Consent>,
+    hosts: Vec<Host>,
+    orders: Vec<AcmeOrder>,
+    kept: Vec<StoredCertificate>,
+}
+
+impl Subsystem for Acme {}
+
+impl Acme {
+    /// Automatic certificates; `here` is this server.
+    #[must_use]
+    pub fn new(storage: Storage, properties: Properties, here: Arc<dyn LocalAcme>) -> Self {
+        Self {
+            storage,
+            properties,
+            here,
+        }
+    }
+
+    /// Hosts with failed orders or without consent to the terms.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn failing_hosts(&self) -> Result<Vec<OrderedHost>, OpsError> {
+        if !self.settings().await?.is_enabled {
+            return Ok(Vec::new());
+        }
+        let found = self.found().await?;
+        let now = self.storage.now();
+        let hosts = found.hosts.iter().map(|host| self.host(&found, host, now));
+        Ok(hosts
+            .filter(|host| matches!(host.state, AcmeState::Failed | AcmeState::NoConsent))
+            .collect())
+    }
+
+    /// State of a host.
+    fn host(&self, found: &Found, host: &Host, now: Timestamp) -> OrderedHost {
+        let (kept, order) = (found.kept(host), found.order(host));
+        let present = kept.and_then(present).filter(|present| present.until > now);
+        let failed_at = order.and_then(|order| order.failed_at);
+        let failed = order.filter(|_| failed_at.is_some());
+        let is_requested = order.is_some_and(|order| order.requested_at.is_some());
+        let next_at = plan::next_order_at(present, order);
+        let state = match (&failed, present) {
+            _ if !found.settings.wants(&host.domain) => AcmeState::Off,
+            _ if self.here.is_configured(&host.domain) => AcmeState::Configured,
+            _ if found.consent.is_none() => AcmeState::NoConsent,
+            _ if order.is_some_and(|order| order.is_claimed) => AcmeState::Ordering,
+            _ if is_requested => AcmeState::Waiting,
+            (Some(_), _) => AcmeState::Failed,
+            (None, Some(_)) => AcmeState::Valid,
+            (None, None) => AcmeState::Waiting,
+        };
+        let mut host = OrderedHost {
+            host: host.domain.clone(),
+            state,
+            severity: Severity::Good,
+            description: Text::default(),
+            valid_until: present.map(|present| present.until),
+            is_ordered: kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme),
+            next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
+            failed_at,
+            why: failed.map(|order| order.why.clone().unwrap_or_default()),
+            failures: failed.map_or(0, |order| order.failures),
+        };
+        (host.severity, host.description) = host.describe(&time_text);
+        host
+    }
+
+    async fn settings(&self) -> Result<AcmeSettings, OpsError> {
+        Ok(self.properties.values().await?.read())
+    }
+
+    async fn found(&self) -> Result<Found, OpsError> {
+        let settings = self.settings().await?;
+        let account = self.storage.acme().account(&settings.directory).await?;
+        let mut hosts = self.storage.hosts().list().await?;
+        hosts.retain(|host| host.disabled_at.is_none());
+        Ok(Found {
+            settings,
+            consent: account.map(|account| Consent {
+                terms: account.terms,
+                by: account.agreed_by,
+                at: account.agreed_at,
+            }),
+            hosts,
+            orders: self.storage.acme().orders().await?,
+            kept: self.storage.stored_certificates().list().await?,
+        })
+    }
+}
+
+impl Found {
+    fn order(&self, host: &Host) -> Option<&AcmeOrder> {
+        self.orders.iter().find(|order| order.host == host.id)
+    }
+
+    fn kept(&self, host: &Host) -> Option<&StoredCertificate> {
+        self.kept.iter().find(|kept| kept.host == host.id)
+    }
+}

@@ -6,11 +6,11 @@ use instant_acme::{
     AuthorizationHandle, AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus, Problem,
     RetryPolicy,
 };
-use ops::certificates::Acme;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 use tokio::time::sleep;
 
 use super::{Account, Failure, Kind};
+use crate::Acme;
 
 /// An issued certificate.
 pub(super) struct Issued {

@@ -1,14 +1,11 @@
 //! `/certificates/acme`: automatic certificates: settings, and the state of each host.
 
 use askama::Template;
-use ops::{
-    Operation as _, OpsError,
-    accounts::Password,
-    certificates::{
-        AcmeOverview, AcmeState, AskAuthority, ChangeAcme, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
-        OrderedHost, ShowAcme,
-    },
+use certificates::{
+    AcmeOverview, AcmeState, AskAuthority, ChangeAcme, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
+    OrderedHost, ShowAcme,
 };
+use ops::{Operation as _, OpsError, accounts::Password};
 
 use super::certificates::class;
 use crate::{

@@ -1,10 +1,11 @@
 //! `/certificates/host/{host}`: the certificate of one host, and forms to replace it.
 
 use askama::Template;
+use certificates::{CreateSelfSigned, ReadCertificates, RequestCertificate, ShowAcme};
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    certificates::{CertificateSource, CreateSelfSigned, KeyAlgorithm, ReadCertificates, RequestCertificate, ShowAcme},
+    certificates::{CertificateSource, KeyAlgorithm},
 };
 use text::text;
 

@@ -2,12 +2,8 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
-use ops::{
-    Operation as _, OpsError,
-    accounts::Password,
-    certificates::{ImportCertificate, InstalledCertificate, ShowAcme},
-    hosts::ListDomains,
-};
+use certificates::{ImportCertificate, InstalledCertificate, ShowAcme};
+use ops::{Operation as _, OpsError, accounts::Password, hosts::ListDomains};
 
 use super::certificates::ServerChoice;
 use crate::{

@@ -1,13 +1,11 @@
 //! `/certificates`: the certificates of all hosts, on this server or on another one of the cluster.
 
 use askama::Template;
+use certificates::{AcmeOverview, AcmeState, ListRevocations, ReadCertificates, ShowAcme};
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    certificates::{
-        AcmeOverview, AcmeState, CertificateSource, HostCertificate, ListRevocations, ReadCertificates,
-        RevocationListInfo, Severity, ShowAcme,
-    },
+    certificates::{CertificateSource, HostCertificate, RevocationListInfo, Severity},
     cluster::{FindNode, ListNodes, Node, NodeState, ShowCluster},
 };
 

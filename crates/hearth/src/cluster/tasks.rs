@@ -1,10 +1,11 @@
 //! Tasks that a node performs for administrators on other nodes.
 
-use ops::certificates::LocalCertificates as _;
 use std::sync::Arc;
 
+use certificates::{CertificateManager, LocalCertificates as _};
 use cluster::{Caches, FoundEntries, Search, Task, Tasks};
 use jobs::Runner;
+use logs::Logs;
 use ops::{
     backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
@@ -17,8 +18,6 @@ use serde::{Deserialize, Serialize};
 use text::{Text, text};
 
 use crate::node_metrics::NodeMetrics;
-use certificates::CertificateManager;
-use logs::Logs;
 
 /// Returns the statistics of the node's caches.
 #[derive(Serialize, Deserialize)]

@@ -7,12 +7,12 @@ use antispam::Antispam;
 use arc_swap::ArcSwap;
 use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
 use c2s::Begin;
-use certificates::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates};
+use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
 use config::{Configuration, DataDir};
 use diagnostics::{StoredState, self_test::SelfTester};
 use logs::Logs;
 use monitoring::Exporter;
-use ops::{Services, certificates::Vault, logins::Setup, sessions::LocalSessions};
+use ops::{Services, logins::Setup, sessions::LocalSessions};
 use proxy65::Proxy;
 use push::Devices;
 use rustls::ServerConfig;
@@ -215,7 +215,7 @@ impl Startup<'_> {
 
     /// Answers the challenges of certificate authorities.
     pub(super) fn answer_challenges(&self, services: &Services, listeners: Vec<TcpListener>) {
-        let challenges = certificates::challenge_router(services.acme.clone());
+        let challenges = certificates::challenge_router(services.subsystem::<Acme>().clone());
         for listener in listeners {
             let listener = self.http_listener(listener, None);
             self.background
@@ -390,6 +390,7 @@ impl Startup<'_> {
         ];
         jobs.extend(features::jobs(&xmpp.router, &xmpp.feature_settings));
         jobs.extend(services.jobs());
+        jobs.push(certificates::expiry_job(services));
         background.spawn(|stop| statistics.finish(stop));
         let (runner, clustering, Background { stop, tasks }) = (
             node.jobs.clone(),
@@ -453,7 +454,7 @@ impl Startup<'_> {
             xmpp.certificate_manager.clone(),
             StoredState {
                 storage: storage(),
-                acme: services.acme.clone(),
+                acme: services.subsystem::<Acme>().clone(),
                 backup_settings: Arc::clone(&self.backup_settings),
             },
             Arc::clone(&self.last_backup),

@@ -8,6 +8,7 @@ use text::{Text, text};
 use utoipa::ToSchema;
 
 use super::{CertificateSource, ChainTrust, Expiry, HostCertificate};
+use crate::server::covers;
 
 /// Severity of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -33,6 +34,13 @@ impl Severity {
 }
 
 impl HostCertificate {
+    /// Whether the certificate is valid for this name.
+    #[must_use]
+    pub fn covers(&self, name: &str) -> bool {
+        let names = self.chain.first().into_iter().flat_map(|leaf| &leaf.names);
+        names.into_iter().any(|known| covers(known, name))
+    }
+
     /// Days until expiry at the time `now`; negative if expired, none if there is no certificate.
     #[must_use]
     pub fn days_left(&self, now: Timestamp) -> Option<i64> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jobs::{Job, Report};
 
 use crate::{
-    Services, accounts, audit, certificates, invitations,
+    Services, accounts, audit, invitations,
     operation::{micros, prelude::*},
 };
 
@@ -128,7 +128,6 @@ impl Services {
         let mut jobs = accounts::jobs(self);
         jobs.extend([
             audit::job(self),
-            certificates::job(self),
             self.clustering.history_job(),
             crate::compliance::copy_job(self),
             crate::compliance::retention_job(self),

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use ops::OpsError;
 use storage::{AcmeFailure, Host, StoredCertificate};
 
 use super::{Acme, plan};
-use crate::OpsError;
 
 /// Orders that are due.
 pub struct AcmeWork {

@@ -1,13 +1,17 @@
 //! The certificates that a server uses, and those that it refuses.
 
+use ops::{
+    certificates::{
+        CertificateAction, CertificateAnswer, CertificateFacts, CertificateSource, ChainTrust, HostCertificate,
+        RevocationListInfo, Severity,
+    },
+    prelude::*,
+    server::covers,
+};
 use storage::{CertificateOrigin, StoredCertificate};
 
-use super::{
-    CertificateAction, CertificateAnswer, CertificateFacts, CertificateSource, ChainTrust, HostCertificate,
-    RevocationListInfo, Severity, ask, incompatible_version,
-};
-use crate::operation::prelude::*;
-use crate::server::covers;
+use super::{ask, incompatible_version};
+use crate::{LocalCertificates, Vault};
 
 /// Ask a server for the certificates of its hosts.
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ impl Operation for ReadCertificates {
 /// Marks the certificates that were ordered automatically. If the database does not answer, none are marked; the
 /// list is useful without it.
 async fn mark_ordered(cx: Call<'_>, hosts: &mut [HostCertificate]) {
-    let kept = cx.vault().certificates().await.unwrap_or_default();
+    let kept = Vault::of(&cx).certificates().await.unwrap_or_default();
     for host in hosts.iter_mut().filter(|host| host.source == CertificateSource::PutIn) {
         let print = host.chain.first().map(|leaf| leaf.fingerprint.as_str());
         let is_this = |kept: &&StoredCertificate| {
@@ -53,7 +57,7 @@ fn find_uncovered_services(cx: Call<'_>, hosts: &mut [HostCertificate]) {
     for host in hosts {
         let Some(leaf) = host.chain.first() else { continue };
         let is_covered = |service: &String| leaf.names.iter().any(|name| covers(name, service));
-        let mut services = cx.certificates.service_domains(&host.host);
+        let mut services = cx.subsystem::<dyn LocalCertificates>().service_domains(&host.host);
         services.retain(|service| !is_covered(service));
         host.uncovered_services = services;
     }
@@ -198,14 +202,5 @@ impl Operation for ListRevocations {
             CertificateAnswer::Revocations(lists) => Ok(lists),
             _ => Err(incompatible_version(self.node)),
         }
-    }
-}
-
-impl HostCertificate {
-    /// Whether the certificate is valid for this name.
-    #[must_use]
-    pub fn covers(&self, name: &str) -> bool {
-        let names = self.chain.first().into_iter().flat_map(|leaf| &leaf.names);
-        names.into_iter().any(|known| covers(known, name))
     }
 }

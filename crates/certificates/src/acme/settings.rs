@@ -29,7 +29,7 @@ pub struct AcmeSettings {
     #[property("acme.contact", "Mail address for the authority", text = MAIL)]
     pub contact: String,
     /// Leave empty for all hosts. Hosts whose certificate is set in the configuration are skipped.
-    #[property("acme.hosts", "Hosts that get certificates", list = crate::access::HOST_NAMES)]
+    #[property("acme.hosts", "Hosts that get certificates", list = ops::access::HOST_NAMES)]
     pub hosts: Vec<String>,
     /// Links the ACME account to your existing account with the authority (external account binding). Leave empty for
     /// no binding.

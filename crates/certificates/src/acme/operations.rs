@@ -1,9 +1,9 @@
 //! Operations on automatic certificates.
 
+use ops::{Services, accounts::Password, certificates::CertificateRefusal, prelude::*, properties::SetProperties};
+
 use super::{AcmeDirectory, AcmeOverview, AcmeState};
-use crate::{
-    Services, accounts::Password, certificates::CertificateRefusal, operation::prelude::*, properties::SetProperties,
-};
+use crate::Acme;
 
 /// Show the certificate authority, and the state of each host's certificate.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -17,9 +17,13 @@ impl Operation for ShowAcme {
     type Output = AcmeOverview;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
-        let (found, now) = (cx.acme.found().await?, cx.storage.now());
+        let (found, now) = (cx.subsystem::<Acme>().found().await?, cx.storage.now());
         Ok(AcmeOverview {
-            hosts: found.hosts.iter().map(|host| cx.acme.host(&found, host, now)).collect(),
+            hosts: found
+                .hosts
+                .iter()
+                .map(|host| cx.subsystem::<Acme>().host(&found, host, now))
+                .collect(),
             enabled: found.settings.is_enabled,
             // An owner's form sends the address back.
             directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
@@ -30,7 +34,7 @@ impl Operation for ShowAcme {
             wanted_hosts: found.settings.hosts,
             eab_key_id: found.settings.binding_id,
             consent: found.consent,
-            answers_challenges: cx.acme.here.is_listening(),
+            answers_challenges: cx.subsystem::<Acme>().here.is_listening(),
         })
     }
 }
@@ -55,7 +59,7 @@ impl Operation for AskAuthority {
     type Output = AcmeDirectory;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeDirectory, OpsError> {
-        let reply = cx.acme.here.requirements(&self.directory).await;
+        let reply = cx.subsystem::<Acme>().here.requirements(&self.directory).await;
         reply.map_err(|why| refusal("directory", why))
     }
 }
@@ -104,7 +108,7 @@ impl Operation for ChangeAcme {
 impl ChangeAcme {
     /// Checks the settings with the authority, and agrees to its terms. Returns the new values of properties.
     async fn prepare(self, cx: Call<'_>) -> Result<Vec<(&'static str, String)>, OpsError> {
-        let settings = cx.acme.settings().await?;
+        let settings = cx.subsystem::<Acme>().settings().await?;
         let directory = self
             .directory_url
             .as_deref()
@@ -128,8 +132,14 @@ impl ChangeAcme {
         if let Some(stranger) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
             return Err(refusal("hosts", text!("this server has no host {stranger}")));
         }
-        cx.agree(cx.actor, &directory, &requirements.terms, self.agreed_terms.as_deref())
-            .await?;
+        agree(
+            &cx,
+            cx.actor,
+            &directory,
+            &requirements.terms,
+            self.agreed_terms.as_deref(),
+        )
+        .await?;
         let texts = [
             ("acme.directory_url", self.directory_url),
             ("acme.contact", self.contact),
@@ -166,14 +176,14 @@ impl Operation for OrderCertificate {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (found, now) = (cx.acme.found().await?, cx.storage.now());
+        let (found, now) = (cx.subsystem::<Acme>().found().await?, cx.storage.now());
         let Some(known) = found.hosts.iter().find(|known| known.domain == self.host) else {
             return Err(OpsError::no_host(
                 &self.host,
                 found.hosts.iter().map(|host| host.domain.clone()),
             ));
         };
-        let why = match cx.acme.host(&found, known, now).state {
+        let why = match cx.subsystem::<Acme>().host(&found, known, now).state {
             AcmeState::Off => text!("no certificates are ordered for this host: turn on ACME for it first"),
             AcmeState::Configured => text!("this host's certificate is set in the configuration: change it there"),
             AcmeState::NoConsent => text!("nobody has agreed to the authority's terms yet"),
@@ -188,42 +198,46 @@ impl Operation for OrderCertificate {
     }
 }
 
-impl Services {
-    /// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet. The
-    /// server does this by itself for the setting `acme.agree_to_terms`, so the audit log names the configuration.
-    ///
-    /// # Errors
-    /// If the authority does not answer, or the database fails.
-    #[crate::boxed]
-    pub async fn agree_as_configured(&self) -> Result<(), OpsError> {
-        let user = "configuration".to_owned();
-        let actor = &Actor::Local { user };
-        let settings = self.acme.settings().await?;
-        if !settings.is_enabled || self.storage.acme().account(&settings.directory).await?.is_some() {
-            return Ok(());
-        }
-        let directory = settings.directory.clone();
-        let terms = self.call(actor, AskAuthority { directory }).await?.terms;
-        self.agree(actor, &settings.directory, &terms, Some(&terms)).await
+/// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet. The
+/// server does this by itself for the setting `acme.agree_to_terms`, so the audit log names the configuration.
+///
+/// # Errors
+/// If the authority does not answer, or the database fails.
+#[crate::boxed]
+pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsError> {
+    let user = "configuration".to_owned();
+    let actor = &Actor::Local { user };
+    let settings = services.subsystem::<Acme>().settings().await?;
+    if !settings.is_enabled || services.storage.acme().account(&settings.directory).await?.is_some() {
+        return Ok(());
     }
+    let directory = settings.directory.clone();
+    let terms = services.call(actor, AskAuthority { directory }).await?.terms;
+    agree(services, actor, &settings.directory, &terms, Some(&terms)).await
+}
 
-    /// Agrees to the terms, unless somebody has done so before.
-    async fn agree(&self, actor: &Actor, directory: &str, terms: &str, agreed: Option<&str>) -> Result<(), OpsError> {
-        let before = self.storage.acme().account(directory).await?;
-        if before.is_some_and(|account| account.terms == terms) {
-            return Ok(());
-        }
-        if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
-            let why = text!("read and agree to the authority's terms at {terms}");
-            return Err(refusal("agreed", why));
-        }
-        let entry = Entry::of(directory).after(terms.to_owned());
-        let work = async {
-            let acme = self.storage.acme();
-            Ok(acme.agree(directory, terms, &actor.to_string()).await?)
-        };
-        self.audit.record_work(actor, "acme.agree", entry, work).await
+/// Agrees to the terms, unless somebody has done so before.
+async fn agree(
+    services: &Services,
+    actor: &Actor,
+    directory: &str,
+    terms: &str,
+    agreed: Option<&str>,
+) -> Result<(), OpsError> {
+    let before = services.storage.acme().account(directory).await?;
+    if before.is_some_and(|account| account.terms == terms) {
+        return Ok(());
     }
+    if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
+        let why = text!("read and agree to the authority's terms at {terms}");
+        return Err(refusal("agreed", why));
+    }
+    let entry = Entry::of(directory).after(terms.to_owned());
+    let work = async {
+        let acme = services.storage.acme();
+        Ok(acme.agree(directory, terms, &actor.to_string()).await?)
+    };
+    services.audit.record_work(actor, "acme.agree", entry, work).await
 }
 
 fn refusal(field: &str, why: Text) -> OpsError {

@@ -1,10 +1,13 @@
 //! New certificates: imported, self-signed, or requested from an authority.
 
-use super::{
-    CertificateAction, CertificateAnswer, CertificateRefusal, CsrRequest, ImportRequest, KeyAlgorithm, ask,
-    incompatible_version,
+use ops::{
+    accounts::Password,
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal, CsrRequest, ImportRequest, KeyAlgorithm},
+    prelude::*,
 };
-use crate::{accounts::Password, operation::prelude::*};
+
+use super::{ask, incompatible_version};
+use crate::{LocalCertificates, Vault};
 
 /// Upper limit for a chain or a key in bytes; enough for dozens of certificates.
 pub const PEM_BYTES_MAX: usize = 96 * 1024;
@@ -97,11 +100,11 @@ async fn store(cx: Call<'_>, request: &ImportRequest, hosts: &[String]) -> Resul
     let chain = transport::certificates_in(&request.chain);
     let kept = async {
         let key = cx
-            .certificates
+            .subsystem::<dyn LocalCertificates>()
             .key_for(&chain)
             .ok_or_else(|| text!("its key is missing"))?;
         for host in hosts {
-            let put_in = cx.vault().put_in(host, &chain, &key).await;
+            let put_in = Vault::of(&cx).put_in(host, &chain, &key).await;
             put_in.map_err(|error| error.text())?;
         }
         Ok::<(), Text>(())
@@ -124,7 +127,7 @@ async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedI
         .collect();
     if request.key.is_none() {
         // Other servers do not have this key.
-        request.key = cx.certificates.key_for(&request.chain);
+        request.key = cx.subsystem::<dyn LocalCertificates>().key_for(&request.chain);
     }
     let mut failed = Vec::new();
     for node in others {
@@ -327,7 +330,7 @@ impl Operation for ForgetUnreadableCertificates {
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedCertificates, OpsError> {
         Ok(DeletedCertificates {
-            forgotten: cx.vault().forget_unreadable().await?,
+            forgotten: Vault::of(&cx).forget_unreadable().await?,
         })
     }
 

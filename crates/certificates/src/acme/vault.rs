@@ -1,11 +1,10 @@
 //! Secrets that all servers share: private keys of certificates, and accounts at certificate authorities. They are
 //! encrypted in the database.
 
+use ops::{OpsError, Services, accounts::Password};
+use sealing::{SealError, Sealing};
 use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
 use text::text;
-
-use crate::{OpsError, accounts::Password};
-use sealing::{SealError, Sealing};
 
 /// Encrypted store. It checks no permissions: whoever has it can read all keys.
 #[derive(Clone)]
@@ -19,6 +18,10 @@ impl Vault {
     #[must_use]
     pub fn new(storage: Storage, sealing: Sealing) -> Self {
         Self { storage, sealing }
+    }
+
+    pub(crate) fn of(services: &Services) -> Self {
+        Self::new(services.storage.clone(), services.sealing.clone())
     }
 
     /// Checks that this server has the encryption key, or can create one.

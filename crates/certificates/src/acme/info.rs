@@ -1,6 +1,6 @@
 //! State of automatic certificate orders.
 
-use crate::{certificates::Severity, operation::prelude::*};
+use ops::{certificates::Severity, prelude::*};
 
 /// Requirements of a certificate authority (RFC 8555 §7.1.1).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
