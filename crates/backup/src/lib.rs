@@ -10,6 +10,7 @@
 //! | reading a backup; the restore | `restore` |
 //! | the key for secrets and the certificates of this server | `local_files` |
 //! | whether the key in a backup matches its data | `key` |
+//! | operations, including the restore of one account or room | `operations/` |
 //! | format of the file | here, and `archive` |
 
 mod archive;
@@ -19,6 +20,7 @@ mod keeper;
 mod key;
 mod list;
 mod local_files;
+pub mod operations;
 mod place;
 mod restore;
 mod schedule;

@@ -5,16 +5,16 @@ use std::{
     time::Duration,
 };
 
-use backup::{copy_download, save_backup};
-use clap::Args;
-use ops::{
-    Download, Operation, Printout,
-    backup::{
+use backup::{
+    copy_download,
+    operations::{
         Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, ListRestores, PlanRestore, ShowBackup,
         StartBackup, StartRestore,
     },
-    time_text,
+    save_backup,
 };
+use clap::Args;
+use ops::{Download, Operation, Printout, time_text};
 use serde::Serialize;
 use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! `hearth status`
 
+use backup::operations::{LastBackup, ReadLastBackup};
 use clap::Args;
 use jiff::Timestamp;
 use ops::{
     Page, Printout,
-    backup::{LastBackup, ReadLastBackup},
     certificates::Severity,
     cluster::{ListNodes, Node},
     one_line,

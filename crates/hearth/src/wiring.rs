@@ -163,17 +163,18 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     };
     Services {
         subsystems: Subsystems::default()
+            .with::<dyn ServerFiles>(server_files)
+            .with(Arc::new(Keeper::new(KeeperParts {
+                storage: storage.clone(),
+                files: links.files.clone(),
+                settings: settings.live(),
+                data_dir: config.data_dir.clone(),
+                server: config.node_name.clone(),
+            })))
             .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
             .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
         import: ops::imports::RunningImport::default(),
         authenticator: authenticator.clone(),
-        backups: Keeper::new(KeeperParts {
-            storage: storage.clone(),
-            files: links.files.clone(),
-            settings: settings.live(),
-            data_dir: config.data_dir.clone(),
-            server: config.node_name.clone(),
-        }),
         chat_page: links.chat_page.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,
@@ -202,7 +203,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         router,
         sealing: sealing.clone(),
         server: ThisServer::new(storage.clone(), server, settings.live()),
-        server_files,
         sessions: live,
         sources: Arc::clone(sources),
         storage: storage.clone(),

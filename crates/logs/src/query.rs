@@ -115,11 +115,12 @@ pub const SWITCHED_LEVELS_MAX: usize = 16;
 
 /// Modules whose level can be changed. Third-party crates are excluded: from `debug` on, their lines may contain
 /// secrets.
-pub const LOG_TARGETS: [&str; 32] = [
+pub const LOG_TARGETS: [&str; 33] = [
     "acme",
     "api",
     "archive",
     "auth",
+    "backup",
     "bosh",
     "c2s",
     "certificates",

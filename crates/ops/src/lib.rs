@@ -17,7 +17,6 @@ pub mod abuse;
 pub mod access;
 pub mod accounts;
 pub mod audit;
-pub mod backup;
 pub mod branding;
 pub mod certificates;
 pub mod chat_page;
@@ -87,7 +86,6 @@ pub fn declare(table: &mut impl Table) {
     access::declare(table);
     accounts::declare(table);
     audit::declare(table);
-    backup::declare(table);
     cluster::declare(table);
     compliance::declare(table);
     federation::declare(table);

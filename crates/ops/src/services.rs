@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use auth::Authenticator;
-use backup::ServerFiles;
 use jiff::Timestamp;
 use mail::Mailer;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
@@ -34,8 +33,6 @@ pub struct Services {
     pub audit: Audit,
     /// Passwords, and failed logins.
     pub authenticator: Authenticator,
-    /// Backups that the servers keep.
-    pub backups: backup::Keeper,
     /// The chat page.
     pub chat_page: ChatPage,
     /// The cluster.
@@ -68,8 +65,6 @@ pub struct Services {
     pub sealing: Sealing,
     /// The server itself.
     pub server: ThisServer,
-    /// Files of this server for backups.
-    pub server_files: Arc<dyn ServerFiles>,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
     /// Sources of accounts.

@@ -120,6 +120,14 @@ impl Parts {
         let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
             subsystems: Subsystems::default()
+                .with::<dyn ServerFiles>(Arc::new(NoFiles))
+                .with(Arc::new(backup::Keeper::new(backup::KeeperParts {
+                    storage: storage.clone(),
+                    files: files.clone(),
+                    settings: Arc::default(),
+                    data_dir: "/dev/null".into(),
+                    server: "node1".into(),
+                })))
                 .with::<dyn LocalCertificates>(Arc::new(NoFiles))
                 .with(Arc::new(Acme::new(
                     storage.clone(),
@@ -137,13 +145,6 @@ impl Parts {
             components: Arc::new(NoComponents),
             database_address: String::new(),
             federation: Arc::new(NoRemoteServers),
-            backups: backup::Keeper::new(backup::KeeperParts {
-                storage: storage.clone(),
-                files: files.clone(),
-                settings: Arc::default(),
-                data_dir: "/dev/null".into(),
-                server: "node1".into(),
-            }),
             files,
             invitations: Invitations {
                 storage: storage.clone(),
@@ -164,7 +165,6 @@ impl Parts {
             rooms: Arc::new(NoRooms("conference".to_owned())),
             router: self.router,
             server: ThisServer::new(storage.clone(), Arc::new(NoServer), console),
-            server_files: Arc::new(NoFiles),
             audit,
             authenticator,
             properties,

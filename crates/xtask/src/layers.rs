@@ -45,7 +45,6 @@ const POSITIONS: &[(&str, Position)] = &[
     ("push", Layer(4)),
     ("muc", Layer(4)),
     ("pubsub", Layer(4)),
-    ("backup", Layer(4)),
     ("sources", Layer(4)),
     ("openfire", Layer(4)),
     ("integrations", Layer(4)),
@@ -53,6 +52,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("features", Layer(5)),
     ("web", Layer(5)),
     ("certificates", Layer(6)),
+    ("backup", Layer(7)),
     ("diagnostics", Layer(8)),
     ("adhoc", Layer(8)),
     ("console", Layer(8)),
@@ -94,6 +94,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "sources",
             "integrations",
             "ops",
+            "backup",
             "certificates",
             "api",
         ],
@@ -113,8 +114,8 @@ const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[("protocol", &["tokio", "mio"
 
 /// Crates that may use no other crate of the workspace than these.
 const ONLY: &[(&str, &[&str])] = &[
-    ("console", &["ops", "text", "secure_random", "certificates"]),
-    ("api", &["ops", "certificates"]),
+    ("console", &["ops", "text", "secure_random", "backup", "certificates"]),
+    ("api", &["ops", "backup", "certificates"]),
 ];
 
 /// Forbidden dependencies in the workspace, one sentence each.

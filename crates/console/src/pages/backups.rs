@@ -8,14 +8,12 @@ use axum::{
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
     response::{IntoResponse, Response},
 };
-use jiff::Timestamp;
-use ops::{
-    Download, Operation as _, OpsError,
-    backup::{
-        Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, KeptBackups, ListBackups, ListRestores,
-        PlanRestore, Restore, RestorePlan, StartBackup, StartRestore,
-    },
+use backup::operations::{
+    Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, KeptBackups, ListBackups, ListRestores,
+    PlanRestore, Restore, RestorePlan, StartBackup, StartRestore,
 };
+use jiff::Timestamp;
+use ops::{Download, Operation as _, OpsError};
 
 use crate::{
     error_page::rendered_with,

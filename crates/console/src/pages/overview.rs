@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use askama::Template;
+use backup::operations::{LastBackup, ReadLastBackup};
 use jiff::Timestamp;
 use ops::{
     Operation as _,
     accounts::{CountAccounts, CountFailedLogins},
-    backup::{LastBackup, ReadLastBackup},
     certificates::Severity,
     cluster::{ClusterSnapshot, ListOutages, Outage, ReadHistory, TakeSnapshot},
     server::{Certificate, NotReady, ReadSelfTest, SelfTest, Server, ShowServer, TestOutcome},

@@ -4,11 +4,10 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use cluster::{Caches, Cluster, MemberStatus, NodeId, Task, TaskError, TaskTargets};
 use ops::{
-    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
-        AfterDrain, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState, NodeReplies,
-        NodeReply, NodeReport, RefusedServer,
+        AfterDrain, BackupPart, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState,
+        NodeReplies, NodeReply, NodeReport, RefusedServer,
     },
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},

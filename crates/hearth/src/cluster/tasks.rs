@@ -7,9 +7,8 @@ use cluster::{Caches, FoundEntries, Search, Task, Tasks};
 use jobs::Runner;
 use logs::Logs;
 use ops::{
-    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
-    cluster::{CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
+    cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
 };
@@ -138,7 +137,7 @@ impl Task for AskBackupPart {
 pub(crate) fn register_backups(tasks: &Tasks, storage: storage::Storage) {
     tasks.register(move |_, AskBackupPart(part)| {
         let storage = storage.clone();
-        async move { part.read_here(&storage).await }
+        async move { backup::operations::read_part_here(&part, &storage).await }
     });
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use backup::{BackupError, BackupFile, LocalFiles, key_conflict};
+use backup::{BackupError, BackupFile, LocalFiles, key_conflict, operations::record_restore};
 use certificates::CertificateManager;
 use clap::Args;
 use cli::{Confirmation, Failure, Output};
@@ -105,13 +105,13 @@ pub(super) async fn run(
         &setting::Current::default(),
     );
     let audit = Audit::new(storage.clone(), config.node_name.clone());
-    let files = audit
-        .record_restore(
-            &local(Uid::effective()),
-            file.to_string(),
-            backup.restore_files(&storage, &links.files),
-        )
-        .await;
+    let files = record_restore(
+        &audit,
+        &local(Uid::effective()),
+        file.to_string(),
+        backup.restore_files(&storage, &links.files),
+    )
+    .await;
     let mut accounts = 0;
     for host in storage.hosts().list().await.map_err(anyhow::Error::from)? {
         accounts += storage.accounts().count(host.id).await.map_err(anyhow::Error::from)?;

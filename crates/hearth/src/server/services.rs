@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use ::console::Channel;
 use antispam::Antispam;
 use arc_swap::ArcSwap;
-use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
+use backup::{BackupJob, BackupSettings, Keeper, LastBackup, LocalFiles};
 use c2s::Begin;
 use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
 use config::{Configuration, DataDir};
@@ -377,7 +377,7 @@ impl Startup<'_> {
         };
         let backups = BackupJob {
             source: services.clone(),
-            keeper: services.backups.clone(),
+            keeper: services.subsystem::<Keeper>().clone(),
             last: Arc::clone(&self.last_backup),
         };
         let statistics = Statistics::new(&xmpp.message_counts, &xmpp.router, &services.clustering);

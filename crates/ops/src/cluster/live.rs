@@ -10,7 +10,6 @@ use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
-    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
@@ -277,4 +276,15 @@ impl LocalClusterState {
     pub(crate) fn member(&self, node: u64) -> Option<&ClusterMember> {
         self.members.iter().find(|member| member.node == node)
     }
+}
+
+/// Request for bytes of a backup. Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPart {
+    /// Name of the backup.
+    pub name: String,
+    /// Position of the first byte.
+    pub offset: u64,
+    /// Maximum number of bytes. With 0, the request only asks whether the server has the file.
+    pub bytes: u32,
 }

@@ -3,16 +3,18 @@
 
 use std::{collections::BTreeMap, io::Write, sync::Arc};
 
-use backup::{BackupFile, BackupJob, BackupSettings, BucketSettings, Keeper, KeeperParts, ServerFiles};
+use backup::{
+    BackupFile, BackupJob, BackupSettings, BucketSettings, Keeper, KeeperParts, ServerFiles,
+    operations::{
+        Backup, BackupState, CheckBackup, CreateBackup, ListBackups, ListRestores, PlanRestore, ReadLastBackup,
+        Restore, ShowBackup, StartBackup, StartRestore, record_restore,
+    },
+};
 use futures_util::StreamExt;
 use ops::{
     OpsError, Page, Role,
     accounts::DeleteAccount,
     audit::{Audit, ListAuditLog},
-    backup::{
-        Backup, BackupState, CheckBackup, CreateBackup, ListBackups, ListRestores, PlanRestore, ReadLastBackup,
-        Restore, ShowBackup, StartBackup, StartRestore,
-    },
 };
 use storage::{
     AccountId, ArchiveFilter, FileBegun, FilePlace, FileQuota, GroupConfig, LogOwner, NewFile, NodeOwner, NodeOwnerId,
@@ -47,15 +49,15 @@ async fn world() -> World {
     let mut fixture = fixture().await;
     let uploads = Uploads::new(&fixture.storage);
     fixture.services.files = uploads.files.clone();
-    fixture.services.server_files = Arc::new(Key);
+    fixture.services.subsystems.insert::<dyn ServerFiles>(Arc::new(Key));
     let (settings, data_dir) = (setting::Live::default(), TempDir::new().unwrap());
-    fixture.services.backups = Keeper::new(KeeperParts {
+    fixture.services.subsystems.insert(Arc::new(Keeper::new(KeeperParts {
         storage: fixture.storage.clone(),
         files: uploads.files.clone(),
         settings: Arc::clone(&settings),
         data_dir: data_dir.path().to_owned(),
         server: "node1".into(),
-    });
+    })));
     World {
         fixture,
         uploads,
@@ -151,7 +153,7 @@ impl World {
     async fn run_job(&self) {
         let job = BackupJob {
             source: Arc::new(self.fixture.services.clone()),
-            keeper: self.fixture.backups.clone(),
+            keeper: self.fixture.subsystem::<Keeper>().clone(),
             last: Arc::default(),
         };
         job.job().run_once().await.unwrap();
@@ -462,10 +464,14 @@ async fn uploaded_files_come_along_to_every_kind_of_database() {
         let storage = Storage::open(&options).await.unwrap();
         let uploads = Uploads::new(&storage);
         let audit = Audit::new(storage.clone(), "there".into());
-        audit
-            .record_restore(&local(), "file".into(), backup.restore_files(&storage, &uploads.files))
-            .await
-            .unwrap();
+        record_restore(
+            &audit,
+            &local(),
+            "file".into(),
+            backup.restore_files(&storage, &uploads.files),
+        )
+        .await
+        .unwrap();
         assert_eq!(read(&uploads, "cat").await.unwrap(), b"miaow", "{kind}");
         assert!(read(&uploads, "film").await.unwrap() == large, "{kind}");
         assert_eq!(uploads.files.find("film").await.unwrap().unwrap().place, place);
@@ -501,10 +507,14 @@ async fn a_backup_can_leave_out_files_and_lacks_what_cannot_be_read() {
         let storage = Storage::open(&options).await.unwrap();
         let uploads = Uploads::new(&storage);
         let audit = Audit::new(storage.clone(), "there".into());
-        audit
-            .record_restore(&local(), "file".into(), backup.restore_files(&storage, &uploads.files))
-            .await
-            .unwrap();
+        record_restore(
+            &audit,
+            &local(),
+            "file".into(),
+            backup.restore_files(&storage, &uploads.files),
+        )
+        .await
+        .unwrap();
         assert_eq!(read(&uploads, "cat").await.is_some(), with_files);
         assert_eq!(read(&uploads, "lost").await, None);
         storage.close().await.unwrap();

@@ -2,12 +2,12 @@
 //!
 //! It only adds what is missing, and changes nothing that exists. So it loses nothing, and can be repeated.
 
-use backup::{BackupList, Extracted, State, busy_until, while_renewing};
+use ops::{Success, lookup::account_address, prelude::*, rooms::locate_room};
 use protocol::Jid;
 use storage::{BackupRecord, ExtractOf, HostId, RestoreRecord, RestoreReport, RoomService};
 
 use super::{Backup, account, content, kept::find_file, room};
-use crate::{Success, lookup::account_address, operation::prelude::*, rooms::locate_room};
+use crate::{BackupList, Extracted, Keeper, State, busy_until, while_renewing};
 
 /// Say what the restore of an account or a room would do. Nothing changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -279,7 +279,7 @@ async fn restore(
 ) -> Result<RestoreReport, Text> {
     let parts = content::read(services, backup).await?;
     let request = PutBack {
-        extracted: services.backups.extract(parts, target.subject).await?,
+        extracted: services.subsystem::<Keeper>().extract(parts, target.subject).await?,
         address: target.jid.to_string(),
         backup: backup.name.clone(),
         may_merge,

@@ -1,4 +1,4 @@
-//! Backups. The crate `backup` does the work.
+//! Backup and restore operations for administrators.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -14,18 +14,20 @@ mod messages;
 mod restore;
 mod room;
 
-use backup::{Contents, CopyError, Parts, Source};
 use futures_util::{
     FutureExt, StreamExt, TryFutureExt, TryStreamExt,
     future::{BoxFuture, ready},
     stream,
 };
+use ops::{Subsystem, audit::Audit, prelude::*};
 use tokio::sync::mpsc;
 
-pub use self::{content::*, kept::*, restore::*};
-use crate::{audit::Audit, operation::prelude::*};
+use crate::{Contents, CopyError, Keeper, Parts, ServerFiles, Source};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub use self::{content::*, kept::*, restore::*};
+
+/// Adds the operations that have a REST route to `table`.
+pub fn declare(table: &mut impl Table) {
     table.add_download::<CreateBackup>("application/gzip");
     table.add_with_command::<ListBackups>();
     table.add_with_command::<ReadLastBackup>();
@@ -70,7 +72,7 @@ impl Operation for CreateBackup {
             let contents = Contents {
                 storage: &services.storage,
                 sealing: &services.sealing,
-                server_files: &*services.server_files,
+                server_files: services.subsystem::<dyn ServerFiles>(),
                 uploads: self.files.unwrap_or(true).then_some(&services.files),
             };
             let work = contents.write(&sender).err_into();
@@ -99,6 +101,10 @@ impl CreateBackup {
     }
 }
 
+impl Subsystem for Keeper {}
+
+impl Subsystem for dyn ServerFiles {}
+
 impl Source for Services {
     fn is_senior(&self) -> bool {
         self.clustering.is_senior()
@@ -122,20 +128,19 @@ impl Source for Services {
     }
 }
 
-impl Audit {
-    /// Runs the last step of a restore, and records it.
-    ///
-    /// # Errors
-    /// If the step or the database fails.
-    pub async fn record_restore(
-        &self,
-        actor: &Actor,
-        file: String,
-        step: impl Future<Output = Result<(), CopyError>> + Send,
-    ) -> Result<(), OpsError> {
-        self.record_work(actor, "backup.restore", Entry::of(file), step.err_into())
-            .await
-    }
+/// Runs the last step of a restore, and records it.
+///
+/// # Errors
+/// If the step or the database fails.
+pub async fn record_restore(
+    audit: &Audit,
+    actor: &Actor,
+    file: String,
+    step: impl Future<Output = Result<(), CopyError>> + Send,
+) -> Result<(), OpsError> {
+    audit
+        .record_work(actor, "backup.restore", Entry::of(file), step.err_into())
+        .await
 }
 
 impl From<CopyError> for OpsError {

@@ -4,8 +4,8 @@
 //! that was deleted since. If it has existed all the time, somebody has ended them on purpose. If it is a newer one, it may
 //! belong to somebody else.
 
-use backup::Extracted;
 use files::StoreError;
+use ops::{lookup::find_account, prelude::*, rooms::domains_of};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{
     Account, AccountId, Creation, FileFilter, HostId, ListQuota, Lock, NewAccount, OriginKind, RestoreReport,
@@ -13,7 +13,7 @@ use storage::{
 };
 
 use super::{messages, room};
-use crate::{lookup::find_account, operation::prelude::*, rooms::domains_of};
+use crate::Extracted;
 
 /// The data was within the quotas when it was stored.
 const NO_QUOTA: ListQuota = ListQuota {

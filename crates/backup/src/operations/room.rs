@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use ops::prelude::*;
 use protocol::{
     Jid,
     stream::tree,
@@ -11,7 +12,6 @@ use protocol::{
 use storage::{HostId, RestoreReport, RoomConfig, RoomNumber, RoomService, Storage, StorageError, StoredRoom};
 
 use super::{account::same_account, messages};
-use crate::operation::prelude::*;
 
 /// What a restore does, for the confirmation.
 pub(super) fn effects(exists: bool) -> Vec<Text> {

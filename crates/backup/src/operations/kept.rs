@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use backup::{BackupList, BackupSettings, State};
 use futures_util::{StreamExt, TryStreamExt};
+use ops::{Success, prelude::*};
 use storage::{BackupRecord, StorageError};
 
 use super::content;
-use crate::{Success, operation::prelude::*};
+use crate::{BackupList, BackupSettings, Keeper, State};
 
 /// Time after which a backup that is due is overdue.
 const OVERDUE_AFTER: Duration = Duration::from_secs(3600);
@@ -85,7 +85,7 @@ impl Operation for ReadLastBackup {
     async fn run(self, cx: Call<'_>) -> Result<LastBackup, OpsError> {
         Ok(LastBackup::of(
             &BackupList::read(&cx.storage).await?,
-            &cx.backups.settings(),
+            &cx.subsystem::<Keeper>().settings(),
         ))
     }
 }
@@ -135,8 +135,8 @@ impl Operation for ListBackups {
     async fn run(self, cx: Call<'_>) -> Result<KeptBackups, OpsError> {
         let (list, settings, place) = (
             BackupList::read(&cx.storage).await?,
-            cx.backups.settings(),
-            cx.backups.place(),
+            cx.subsystem::<Keeper>().settings(),
+            cx.subsystem::<Keeper>().place(),
         );
         let is_cluster = cx.clustering.live.here().members.len() > 1;
         let is_on_single_servers = match (&settings.directory, list.newest(&State::Good)) {
@@ -201,13 +201,13 @@ impl Operation for StartBackup {
     type Output = Backup;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(cx.backups.place()))
+        Some(Entry::of(cx.subsystem::<Keeper>().place()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Backup, OpsError> {
-        let (record, services) = (cx.backups.begin(false).await?, Services::clone(&cx));
+        let (record, services) = (cx.subsystem::<Keeper>().begin(false).await?, Services::clone(&cx));
         let backup = Backup::of(&record, cx.now());
-        tokio::spawn(async move { report(&services, services.backups.make(record, &services).await) });
+        tokio::spawn(async move { report(&services, services.subsystem::<Keeper>().make(record, &services).await) });
         Ok(backup)
     }
 }
@@ -231,11 +231,14 @@ impl Operation for CheckBackup {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Backup, OpsError> {
-        let record = cx.backups.begin_check(find_file(cx, &self.backup).await?).await?;
+        let record = cx
+            .subsystem::<Keeper>()
+            .begin_check(find_file(cx, &self.backup).await?)
+            .await?;
         let (backup, services) = (Backup::of(&record, cx.now()), Services::clone(&cx));
         tokio::spawn(async move {
             let parts = content::read(&services, &record).await;
-            report(&services, services.backups.check(record, parts).await);
+            report(&services, services.subsystem::<Keeper>().check(record, parts).await);
         });
         Ok(backup)
     }
@@ -333,7 +336,7 @@ impl Backup {
 /// Ends work that has gone on after its request.
 fn report(services: &Services, stored: Result<BackupRecord, StorageError>) {
     match stored {
-        Ok(_) => services.backups.wake_job(),
+        Ok(_) => services.subsystem::<Keeper>().wake_job(),
         Err(error) => tracing::error!(%error, "could not store the state of a backup"),
     }
 }

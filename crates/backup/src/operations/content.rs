@@ -1,50 +1,37 @@
 //! The content of a backup, wherever it is. A file in the directory of another server comes over the cluster's link.
 
-use backup::{PART_BYTES, Parts};
 use futures_util::{StreamExt, stream};
+use ops::{cluster::BackupPart, prelude::*};
 use storage::{BackupRecord, Storage};
 
-use crate::operation::prelude::*;
+use crate::{Keeper, PART_BYTES, Parts};
 
-/// Request for bytes of a backup. Sent between nodes: append, never reorder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupPart {
-    /// Name of the backup.
-    pub name: String,
-    /// Position of the first byte.
-    pub offset: u64,
-    /// Maximum number of bytes. With 0, the request only asks whether the server has the file.
-    pub bytes: u32,
+/// Answers a node's request; `None` if this server does not have the file. Only listed backups can be read.
+///
+/// # Errors
+/// If the file or the database cannot be read.
+#[crate::boxed]
+pub async fn read_part_here(part: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
+    match storage.backups().get(&part.name).await.map_err(Text::untranslated)? {
+        Some(record) => crate::read_part(&record, part.offset, part.bytes).await,
+        None => Ok(None),
+    }
 }
 
-impl BackupPart {
-    /// Answers the request; `None` if this server does not have the file. Only listed backups can be read.
-    ///
-    /// # Errors
-    /// If the file or the database cannot be read.
-    #[crate::boxed]
-    pub async fn read_here(&self, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
-        match storage.backups().get(&self.name).await.map_err(Text::untranslated)? {
-            Some(record) => backup::read_part(&record, self.offset, self.bytes).await,
-            None => Ok(None),
-        }
-    }
-
-    fn probe(record: &BackupRecord) -> Self {
-        Self {
-            name: record.name.clone(),
-            offset: 0,
-            bytes: 0,
-        }
+fn probe(record: &BackupRecord) -> BackupPart {
+    BackupPart {
+        name: record.name.clone(),
+        offset: 0,
+        bytes: 0,
     }
 }
 
 /// Reads a backup here, or else at a member that has it.
 pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<Parts, Text> {
-    if let Some(parts) = services.backups.read(record).await? {
+    if let Some(parts) = services.subsystem::<Keeper>().read(record).await? {
         return Ok(parts);
     }
-    let (live, probe) = (Arc::clone(&services.clustering.live), BackupPart::probe(record));
+    let (live, probe) = (Arc::clone(&services.clustering.live), probe(record));
     let mut answers = live.backup_part(None, probe.clone()).await.into_iter();
     let Some((node, _)) = answers.find(|(_, answer)| matches!(answer, Ok(Some(_)))) else {
         return Err(text!(
@@ -71,10 +58,6 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<P
 
 /// Whether a member of the cluster does not see the file of a backup that is in a directory.
 pub(super) async fn is_hidden_from_a_member(services: &Services, record: &BackupRecord) -> bool {
-    let answers = services
-        .clustering
-        .live
-        .backup_part(None, BackupPart::probe(record))
-        .await;
+    let answers = services.clustering.live.backup_part(None, probe(record)).await;
     answers.iter().any(|(_, answer)| matches!(answer, Ok(None)))
 }
