@@ -1,7 +1,7 @@
 //! The page that confirms a recovery address.
 
 use anyhow::Result;
-use ops::self_service::CONFIRMATION_PATH;
+use logins::self_service::CONFIRMATION_PATH;
 use testkit::smtp;
 
 use crate::fixture::{Fixture, PASSWORD, home};

@@ -32,6 +32,7 @@ mod table;
 
 use std::sync::Arc;
 
+use logins::Logins;
 use ops::{Actor, Operation, OpsError, Role, Services};
 use parking_lot::RwLock;
 use protocol::{
@@ -104,7 +105,7 @@ impl Commands {
             .filter(|_| !session.client.is_delegated())
         {
             Some(actor) => {
-                let allowed = services.logins.check_address(&actor);
+                let allowed = services.subsystem::<Logins>().check_address(&actor);
                 allowed.map_err(|error| failed(&error))?;
                 actor
             }

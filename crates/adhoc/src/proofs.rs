@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ops::{Needs, OpsError, Role, logins::LoginError};
+use logins::{LoginError, Logins};
+use ops::{Needs, OpsError, Role};
 use parking_lot::Mutex;
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 
@@ -31,7 +32,7 @@ impl Proofs {
         if matches!(command.needs, Needs::Account) || matches!(caller.actor.role(), Role::GroupAdmin | Role::User) {
             return Ok(false);
         }
-        let logins = &caller.services.logins;
+        let logins = caller.services.subsystem::<Logins>();
         Ok(logins.needs_code(&caller.actor).await? && !self.is_fresh(caller.session, logins.proof_lasts()))
     }
 
@@ -41,7 +42,11 @@ impl Proofs {
     /// If the code is wrong, or there were too many attempts.
     pub(super) async fn check(&self, caller: &Caller, form: &Form) -> Result<(), LoginError> {
         let code = form.get(CODE).unwrap_or_default();
-        caller.services.logins.confirm_code(&caller.actor, code).await?;
+        caller
+            .services
+            .subsystem::<Logins>()
+            .confirm_code(&caller.actor, code)
+            .await?;
         self.add(caller.session, Instant::now());
         Ok(())
     }

@@ -14,7 +14,8 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::MethodRouter,
 };
-use ops::{Actor, Needs, access::Token, logins::Login};
+use logins::{Login, Logins};
+use ops::{Actor, Needs, access::Token};
 
 use crate::{
     Console, cookies,
@@ -67,7 +68,12 @@ async fn authenticate(State(console): State<Console>, request: Request, next: Ne
     // Requests for live updates are sent automatically, so they do not keep an idle login open.
     let is_use = !wants_events(&request);
     let user = match cookies::login(request.headers(), console.channel) {
-        Some(token) => match console.services.logins.find(&token, client, is_use).await {
+        Some(token) => match console
+            .services
+            .subsystem::<Logins>()
+            .find(&token, client, is_use)
+            .await
+        {
             Ok(login) => login.map(|login| CurrentUser::of(login, token)),
             Err(error) => return error_page::bare(StatusCode::SERVICE_UNAVAILABLE, &translate_message(&error)),
         },

@@ -11,6 +11,7 @@ use axum::{
     },
 };
 use futures_util::stream;
+use logins::Logins;
 use ops::cluster::ClusterSummary;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
@@ -188,7 +189,12 @@ impl<S: Source> EventStream<S> {
     async fn is_logged_in(&self) -> bool {
         let (actor, token) = (self.request.actor(), &self.request.user.token);
         let Some(address) = actor.address() else { return false };
-        let found = self.request.services().logins.find(token, address, false).await;
+        let found = self
+            .request
+            .services()
+            .subsystem::<Logins>()
+            .find(token, address, false)
+            .await;
         // If the database does not answer, the user stays logged in.
         found.map_or(true, |found| found.is_some_and(|login| login.actor == *actor))
     }

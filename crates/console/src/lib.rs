@@ -66,7 +66,8 @@ mod topics;
 use std::{path::Path, sync::Arc};
 
 use axum::{Router, extract::FromRef, middleware::from_fn_with_state};
-use ops::{Services, logins::Setup};
+use logins::Setup;
+use ops::Services;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

@@ -9,7 +9,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
-use ops::{Needs, accounts::Password, logins::LoginError};
+use logins::{LoginError, Logins};
+use ops::{Needs, accounts::Password};
 
 use crate::{
     Console,
@@ -85,7 +86,7 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
         return show_form(&console, &user, &path, &fields, None).await;
     }
     let (password, code) = (Password::new(fields.raw(PASSWORD).to_owned()), fields.raw(CODE));
-    let logins = &console.services.logins;
+    let logins = console.services.subsystem::<Logins>();
     let confirmation = logins.prove(&user.actor, &user.token, &password, code, client);
     match confirmation.await {
         Ok(()) => next.run(request).await,
@@ -115,7 +116,9 @@ async fn show_form(
             .iter()
             .filter(|(name, _)| ![PASSWORD, CODE, "csrf"].contains(name))
             .collect(),
-        uses_sign_on: console.services.uses_sign_on(&user.actor).await.unwrap_or(false),
+        uses_sign_on: logins::uses_sign_on(&console.services, &user.actor)
+            .await
+            .unwrap_or(false),
         needs_code: user.has_second_factor,
         error: error.map(|error| match error {
             LoginError::Wrong => t("the password is wrong").to_owned(),

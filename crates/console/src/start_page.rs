@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::get,
 };
-use ops::self_service::SelfService;
+use logins::self_service::SelfService;
 
 use crate::{
     Channel,

@@ -23,6 +23,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         sources::LIMITS,
         integrations::LIMITS,
         ops::LIMITS,
+        logins::LIMITS,
     ];
     crates.into_iter().flatten().copied()
 }

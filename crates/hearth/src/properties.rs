@@ -37,7 +37,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<proxy65::Settings>()
         .with::<web::HttpSettings>()
         .with::<ops::chat_page::ChatPageSettings>()
-        .with::<ops::self_service::SelfServiceSettings>()
+        .with::<logins::self_service::SelfServiceSettings>()
         .with::<transport::ListenerSettings>()
         .with::<transport::TlsSettings>()
         .with::<sources::Settings>()

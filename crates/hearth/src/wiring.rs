@@ -7,13 +7,13 @@ use backup::{Keeper, KeeperParts, ServerFiles};
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
 use config::{Config, Configuration, mask_url};
 use integrations::Integrations;
+use logins::Logins;
 use ops::{
     Services, Subsystems,
     audit::Audit,
     cluster::{ClusterLive, Clustering},
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
-    logins::Logins,
     properties::Properties,
     rooms::RoomControl,
     server::{ServerLive, ThisServer},
@@ -163,6 +163,13 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     };
     Services {
         subsystems: Subsystems::default()
+            .with(Arc::new(Logins::new(
+                storage.clone(),
+                authenticator.clone(),
+                audit.clone(),
+                settings.live(),
+                sealing.clone(),
+            )))
             .with::<dyn ServerFiles>(server_files)
             .with(Arc::new(Keeper::new(KeeperParts {
                 storage: storage.clone(),
@@ -190,13 +197,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             public_url: Arc::clone(&links.public_url),
             mailer: links.mailer.clone(),
         },
-        logins: Logins::new(
-            storage.clone(),
-            authenticator.clone(),
-            audit.clone(),
-            settings.live(),
-            sealing.clone(),
-        ),
         mailer: links.mailer.clone(),
         properties: properties.clone(),
         rooms,

@@ -115,7 +115,7 @@ pub const SWITCHED_LEVELS_MAX: usize = 16;
 
 /// Modules whose level can be changed. Third-party crates are excluded: from `debug` on, their lines may contain
 /// secrets.
-pub const LOG_TARGETS: [&str; 33] = [
+pub const LOG_TARGETS: [&str; 34] = [
     "acme",
     "api",
     "archive",
@@ -134,6 +134,7 @@ pub const LOG_TARGETS: [&str; 33] = [
     "hearth",
     "http",
     "jobs",
+    "logins",
     "muc",
     "offline",
     "ops",

@@ -29,13 +29,11 @@ pub mod hosts;
 pub mod imports;
 pub mod integrations;
 pub mod invitations;
-pub mod logins;
 pub mod lookup;
 pub mod openfire_api;
 pub mod properties;
 pub mod pubsub;
 pub mod rooms;
-pub mod self_service;
 pub mod server;
 pub mod sessions;
 pub mod sources;
@@ -67,15 +65,7 @@ pub use storage::{
 pub use subsystems::{Subsystem, Subsystems};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
-    &abuse::ENTRIES,
-    &abuse::LISTS,
-    &logins::SIGN_ONS,
-    &self_service::RESET_REQUESTS,
-    &self_service::RESET_MAILS,
-    &self_service::CONFIRMATION_MAILS,
-    &self_service::EXPORTS,
-];
+pub const LIMITS: &[&limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
 
 /// XEPs about operations.
 pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];

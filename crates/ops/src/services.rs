@@ -18,7 +18,6 @@ use crate::{
     federation::{ComponentControl, RemoteServerControl},
     imports::RunningImport,
     invitations::Invitations,
-    logins::Logins,
     properties::Properties,
     rooms::RoomControl,
     server::ThisServer,
@@ -51,8 +50,6 @@ pub struct Services {
     pub integrations: Arc<integrations::Integrations>,
     /// Links of invitations.
     pub invitations: Invitations,
-    /// Logging in to the console, and out.
-    pub logins: Logins,
     /// Outgoing mail.
     pub mailer: Mailer,
     /// System properties.

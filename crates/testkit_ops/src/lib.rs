@@ -6,6 +6,7 @@ use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::ServerFiles;
 use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
+use logins::Logins;
 use ops::{
     Role, Services, Subsystems,
     access::{ConsoleSettings, GrantRole, RoleName},
@@ -16,7 +17,6 @@ use ops::{
     cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
     federation::{NoComponents, NoRemoteServers},
     invitations::Invitations,
-    logins::Logins,
     properties::{Pins, Properties},
     rooms::NoRooms,
     server::{NoServer, ThisServer},
@@ -120,6 +120,13 @@ impl Parts {
         let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
             subsystems: Subsystems::default()
+                .with(Arc::new(Logins::new(
+                    storage.clone(),
+                    authenticator.clone(),
+                    audit.clone(),
+                    Arc::clone(&console),
+                    sealing.clone(),
+                )))
                 .with::<dyn ServerFiles>(Arc::new(NoFiles))
                 .with(Arc::new(backup::Keeper::new(backup::KeeperParts {
                     storage: storage.clone(),
@@ -154,13 +161,6 @@ impl Parts {
                 public_url,
                 mailer: mailer.clone(),
             },
-            logins: Logins::new(
-                storage.clone(),
-                authenticator.clone(),
-                audit.clone(),
-                Arc::clone(&console),
-                sealing.clone(),
-            ),
             mailer,
             rooms: Arc::new(NoRooms("conference".to_owned())),
             router: self.router,

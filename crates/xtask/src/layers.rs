@@ -53,6 +53,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("web", Layer(5)),
     ("certificates", Layer(6)),
     ("backup", Layer(7)),
+    ("logins", Layer(7)),
     ("diagnostics", Layer(8)),
     ("adhoc", Layer(8)),
     ("console", Layer(8)),
@@ -114,8 +115,11 @@ const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[("protocol", &["tokio", "mio"
 
 /// Crates that may use no other crate of the workspace than these.
 const ONLY: &[(&str, &[&str])] = &[
-    ("console", &["ops", "text", "secure_random", "backup", "certificates"]),
-    ("api", &["ops", "backup", "certificates"]),
+    (
+        "console",
+        &["ops", "text", "secure_random", "logins", "backup", "certificates"],
+    ),
+    ("api", &["ops", "logins", "backup", "certificates"]),
 ];
 
 /// Forbidden dependencies in the workspace, one sentence each.

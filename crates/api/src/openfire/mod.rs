@@ -106,7 +106,7 @@ async fn answer(api: &Api, request: Request) -> Answer {
                 .unwrap_or_default(),
         ),
     };
-    let actor = api.services.openfire_caller(&settings, proof, from).await;
+    let actor = logins::openfire_caller(&api.services, &settings, proof, from).await;
     let call = |actor, body| Call {
         services: Arc::clone(&api.services),
         actor,

@@ -26,7 +26,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ops::{OpsError, chat_page::ChatPage, self_service::SelfService};
+use logins::self_service::SelfService;
+use ops::{OpsError, chat_page::ChatPage};
 
 use crate::{
     Channel, assets,

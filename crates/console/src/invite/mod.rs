@@ -14,12 +14,12 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::{get, post},
 };
+use logins::self_service::SelfService;
 use ops::{
     OpsError,
     accounts::Password,
     chat_page::ChatPage,
     invitations::{Invitation, InvitationFor, OpenInvitation},
-    self_service::SelfService,
 };
 use tokio_util::task::TaskTracker;
 

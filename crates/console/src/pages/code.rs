@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::logins::LoginError;
+use logins::{LoginError, Logins};
 
 use super::login;
 use crate::{
@@ -35,7 +35,12 @@ struct Page<'a> {
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     let token = cookies::code(request.headers(), console.channel);
     let is_waiting = match token {
-        Some(token) => console.services.logins.is_waiting(&token).await.unwrap_or(false),
+        Some(token) => console
+            .services
+            .subsystem::<Logins>()
+            .is_waiting(&token)
+            .await
+            .unwrap_or(false),
         None => false,
     };
     if !is_waiting {
@@ -64,7 +69,7 @@ pub(crate) async fn enter(State(console): State<Console>, request: Request) -> R
     };
     match console
         .services
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&waiting, form.raw("code"), client)
         .await
     {

@@ -8,12 +8,8 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE, request::Parts},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{
-    Needs, OpsError,
-    access::Token,
-    accounts::Password,
-    logins::{LOGIN_MAX, LoginError, LoginStep},
-};
+use logins::{LOGIN_MAX, LoginError, LoginStep, Logins};
+use ops::{Needs, OpsError, access::Token, accounts::Password};
 
 use crate::{
     Console, assets, auth,
@@ -84,7 +80,7 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(why));
     }
     let password = Password::new(form.raw("password").to_owned());
-    let logins = &console.services.logins;
+    let logins = console.services.subsystem::<Logins>();
     let step = logins.log_in(form.raw("address"), &password, client).await;
     continue_login(&console, headers, step, &form).await
 }
@@ -109,7 +105,7 @@ pub(crate) async fn signed_on(State(console): State<Console>, parts: Parts) -> R
     let present = cookies::login(&parts.headers, console.channel);
     let step = console
         .services
-        .logins
+        .subsystem::<Logins>()
         .sign_on(&arrival.person, present, arrival.client)
         .await;
     let form = Fields::from(vec![("next".to_owned(), arrival.next)]);
@@ -164,7 +160,7 @@ async fn continue_login(
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
     if let Some(before) = cookies::login(headers, channel).filter(|before| before != token)
-        && let Err(error) = console.services.logins.forget(&before).await
+        && let Err(error) = console.services.subsystem::<Logins>().forget(&before).await
     {
         tracing::warn!(%error, "could not end the previous login; it stays valid until it expires");
     }
@@ -183,7 +179,7 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
 async fn log_out(request: PageRequest) -> Answer {
     let ended: Result<(), OpsError> = request
         .services()
-        .logins
+        .subsystem::<Logins>()
         .log_out(request.actor(), &request.user.token)
         .await;
     if let Err(error) = ended {

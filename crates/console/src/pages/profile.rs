@@ -5,10 +5,10 @@ use axum::{
     http::header::SET_COOKIE,
     response::{IntoResponse, Redirect},
 };
+use logins::{LoginInfo, Logins};
 use ops::{
     Needs, Operation as _,
     access::{FactorInfo, ShowSecondFactor},
-    logins::LoginInfo,
 };
 
 use crate::{
@@ -42,23 +42,20 @@ struct Page {
 async fn page(request: PageRequest) -> Answer {
     let (services, actor) = (request.services(), request.actor());
     let factor = request.call(ShowSecondFactor).await?;
-    let logins = services.logins.list(&request.user.token).await?;
+    let logins = services.subsystem::<Logins>().list(&request.user.token).await?;
     Ok(rendered(&Page {
         frame: request.frame(t("Your account")).await,
         account: super::account::path(&actor.to_string()),
         factor,
         is_required: request.user.is_factor_required,
-        uses_sign_on: services.uses_sign_on(actor).await?,
+        uses_sign_on: logins::uses_sign_on(services, actor).await?,
         logins,
     }))
 }
 
 /// Ends all logins of the user, including this one.
 async fn log_out_everywhere(request: PageRequest) -> Answer {
-    request
-        .services()
-        .log_out_everywhere(request.actor(), &request.user.token)
-        .await?;
+    logins::log_out_everywhere(request.services(), request.actor(), &request.user.token).await?;
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);

@@ -95,8 +95,7 @@ async fn open_chat(request: PageRequest) -> Answer {
         return Err(Refusal::new(StatusCode::NOT_FOUND, why));
     }
     let ticket = if request.user.is_proven {
-        services
-            .chat_ticket(request.actor(), &request.user.token)
+        logins::chat_ticket(services, request.actor(), &request.user.token)
             .await?
             .reveal()
     } else {

@@ -5,10 +5,8 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect},
 };
-use ops::{
-    OpsError,
-    self_service::{AddressUpdate, OwnAccount, User},
-};
+use logins::self_service::{AddressUpdate, OwnAccount, User};
+use ops::OpsError;
 
 use super::{Answer, PATH, Visit, error_text, login};
 use crate::{

@@ -7,7 +7,8 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{OpsError, access::Token, self_service::User};
+use logins::self_service::User;
+use ops::{OpsError, access::Token};
 
 use super::{Answer, PATH, Visit, error_text};
 use crate::{

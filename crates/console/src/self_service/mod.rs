@@ -22,12 +22,8 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::{MethodRouter, get, post},
 };
-use ops::{
-    OpsError,
-    access::Token,
-    accounts::Password,
-    self_service::{CONFIRMATION_PATH, SelfService, User},
-};
+use logins::self_service::{CONFIRMATION_PATH, SelfService, User};
+use ops::{OpsError, access::Token, accounts::Password};
 use tokio_util::task::TaskTracker;
 
 use crate::{

@@ -7,10 +7,8 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::Context;
 use config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url};
 use diagnostics::RunningServer;
-use ops::{
-    accounts::Password,
-    logins::{CheckResults, Configured, Install, Setup, Written},
-};
+use logins::{CheckResults, Configured, Install, Setup, Written};
+use ops::accounts::Password;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -6,11 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ops::logins::Written;
+use config::{is_toml, to_toml};
+use logins::Written;
 use setting::Value;
 use text::{Text, text};
-
-use config::{is_toml, to_toml};
 
 /// Inserts the lines at the beginning, before any table. If the file cannot be written, or would no longer be valid
 /// TOML, returns the lines for the administrator to add.

@@ -20,9 +20,12 @@ use std::sync::Arc;
 
 use ::cluster::Cluster;
 use anyhow::Context;
+use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
 use features::UploadService;
+use logins::Setup;
+use logs::Logs;
 use monitoring::Exporter;
-use ops::{chat_page::ChatPage, logins::Setup};
+use ops::chat_page::ChatPage;
 use router::Router;
 use storage::Storage;
 use tokio::sync::Notify;
@@ -38,8 +41,6 @@ use crate::{
     maintenance, process,
     reload::Reload,
 };
-use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
-use logs::Logs;
 use node::Node;
 use services::{Background, Startup};
 use store::Store;

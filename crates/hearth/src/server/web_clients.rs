@@ -4,10 +4,8 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
-use ops::{
-    Services,
-    self_service::{SelfService, SelfServiceSettings},
-};
+use logins::self_service::{SelfService, SelfServiceSettings};
+use ops::Services;
 use transport::{Listener, TlsServer, TlsSettings, TrustAnchors};
 use web::{ClientListener, ClientPages, DirectTlsPorts};
 

@@ -4,7 +4,7 @@ use protocol::Jid;
 use storage::{AccountId, ChildGrant, GrantKind, Parent};
 
 use super::administrators::{account_id, stored_role};
-use crate::{Role, access::Token, operation::prelude::*};
+use crate::{Role, operation::prelude::*};
 
 /// Number of grants that a refusal names.
 const NAMED_MAX: usize = 20;
@@ -148,20 +148,6 @@ impl Call<'_> {
 }
 
 impl Services {
-    /// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who has this console login.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn log_out_everywhere(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
-        self.logins.log_out_everywhere(actor, token).await?;
-        if let Actor::Account { jid, .. } = actor {
-            let account = account_id(&self.storage, jid.bare_str()).await?;
-            self.sessions.access_changed(jid, account).await;
-        }
-        Ok(())
-    }
-
     /// Names of the account's unexpired API tokens.
     pub async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
         let mut tokens = self.storage.api_tokens().list().await?;

@@ -2,7 +2,7 @@
 //!
 //! | topic | file |
 //! |---|---|
-//! | settings, and who the caller is | here |
+//! | settings; the crate `logins` authenticates callers | here |
 //! | names, vCards and contacts; values that programs keep | `accounts` |
 //! | subjects, history and invitations | `rooms` |
 
@@ -11,24 +11,12 @@ mod rooms;
 
 use std::net::IpAddr;
 
-use auth::{
-    LoginKind,
-    admission::{Denial, EntryPoint, Grant, Subject},
-};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use protocol::{Jid, jid::escaping};
+use auth::admission::{Denial, EntryPoint};
+use protocol::jid::escaping;
 use setting::{Check, Choice, Properties};
-use sha2::{Digest as _, Sha256};
-use subtle::ConstantTimeEq as _;
 use transport::Network;
 
-use crate::{
-    Role,
-    access::{ConsoleSettings, SecondFactorRule, TokenError, is_api_token},
-    accounts::Password,
-    logins::LoginError,
-    operation::prelude::*,
-};
+use crate::{accounts::Password, operation::prelude::*};
 
 pub use accounts::*;
 pub use openfire::Counterpart;
@@ -36,7 +24,7 @@ pub use protocol::Element;
 pub use rooms::*;
 
 /// Name of the caller in the audit log. No API token can have it.
-const CALLER: &str = "Openfire API";
+pub const CALLER: &str = "Openfire API";
 
 /// Name of the property with the secret key.
 pub(crate) const SECRET_PROPERTY: &str = "openfire_api.secret";
@@ -146,74 +134,6 @@ impl Services {
             settings.host = hosts.into_iter().next().map(|host| host.domain).unwrap_or_default();
         }
         Ok(settings)
-    }
-
-    /// Finds the caller of a request.
-    ///
-    /// # Errors
-    /// If the proof is wrong, or the address is blocked.
-    pub async fn openfire_caller(
-        &self,
-        settings: &OpenfireApiSettings,
-        proof: Proof<'_>,
-        from: IpAddr,
-    ) -> Result<Actor, Refusal> {
-        let grant = match (proof, settings.authentication) {
-            (Proof::Header(token) | Proof::Secret(token), _) if is_api_token(token) => {
-                let actor = self.token_actor_at(EntryPoint::OpenfireToken, token, from).await;
-                return actor.map_err(|error| match error {
-                    TokenError::Wrong => Refusal::Unauthorized,
-                    TokenError::TooManyAttempts => Refusal::Blocked,
-                    TokenError::Denied(denial) => denial.into(),
-                    TokenError::Failed(error) => Refusal::Failed(error),
-                });
-            }
-            (Proof::Header(header), Authentication::Basic) => self.check_basic(&settings.host, header, from).await?,
-            (Proof::Header(secret) | Proof::Secret(secret), _) => {
-                // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
-                let arrival = self.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
-                let is_right: bool = Sha256::digest(secret)[..]
-                    .ct_eq(&Sha256::digest(&settings.secret)[..])
-                    .into();
-                if !is_right || secret.is_empty() {
-                    self.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
-                    return Err(Refusal::Unauthorized);
-                }
-                let role = Role::Host(settings.host.clone());
-                let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?;
-                arrival.admit(Subject::host(&settings.host), (jid, role)).await?
-            }
-        };
-        Ok(Actor::program(&grant, CALLER.to_owned(), None))
-    }
-
-    async fn check_basic(&self, host: &str, header: &str, from: IpAddr) -> Result<Grant<(Jid, Role)>, Refusal> {
-        let encoded = header
-            .split_once(' ')
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
-        let decoded = encoded.and_then(|(_, encoded)| String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok());
-        let (name, password) = decoded
-            .as_deref()
-            .and_then(|it| it.split_once(':'))
-            .ok_or(Refusal::Unauthorized)?;
-        let console: ConsoleSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
-        if console.second_factor == SecondFactorRule::Required {
-            return Err(Refusal::Unauthorized);
-        }
-        let address = if name.contains('@') {
-            name.to_owned()
-        } else {
-            format!("{name}@{host}")
-        };
-        let checked = self
-            .logins
-            .check_program(&address, &Password::new(password.to_owned()), from)
-            .await;
-        checked.map_err(|error| match error {
-            LoginError::Denied(denial) => denial.into(),
-            LoginError::NotNow(_) => Refusal::Blocked,
-            _ => Refusal::Unauthorized,
-        })
     }
 }
 

@@ -12,14 +12,13 @@ use auth::{
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::LocalBoxFuture;
+use logins::{LoginStep, Logins, Setup, self_service::SelfService};
 use ops::{
     Actor, Role,
     access::{CreateToken, RoleName, Token},
     integrations::AddRoomWebhook,
     invitations::{CreateInvitation, CreatePasswordLink},
-    logins::{LoginStep, Setup},
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
-    self_service::SelfService,
 };
 use protocol::{Jid, ns, sasl::payload::encode};
 use sha2::{Digest as _, Sha256};
@@ -177,10 +176,10 @@ async fn request_that_races_with_a_revocation_gets_no_chat_ticket() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (cookie, actor) = fixture.log_in("a").await;
-    fixture.chat_ticket(&actor, &cookie).await.unwrap();
+    logins::chat_ticket(&fixture, &actor, &cookie).await.unwrap();
 
-    fixture.log_out_everywhere(&actor, &cookie).await.unwrap();
-    assert!(fixture.chat_ticket(&actor, &cookie).await.is_err());
+    logins::log_out_everywhere(&fixture, &actor, &cookie).await.unwrap();
+    assert!(logins::chat_ticket(&fixture, &actor, &cookie).await.is_err());
 }
 
 #[tokio::test]
@@ -267,18 +266,31 @@ impl World {
             }
             EntryPoint::ChatTicket => {
                 let (cookie, actor) = self.console_login(&jid).await;
-                let ticket = services.chat_ticket(&actor, &cookie).await.unwrap();
+                let ticket = logins::chat_ticket(services, &actor, &cookie).await.unwrap();
                 Box::pin(async move { matches!(portal.redeem_ticket(&ticket, None, FROM).await, Ok(Some(_))) })
             }
-            EntryPoint::ConsolePassword => {
-                Box::pin(async move { services.logins.log_in(jid.as_str(), &secret, FROM).await.is_ok() })
-            }
-            EntryPoint::ConsoleSso => {
-                Box::pin(async move { services.logins.sign_on(&sign_on(jid).await, None, FROM).await.is_ok() })
-            }
+            EntryPoint::ConsolePassword => Box::pin(async move {
+                services
+                    .subsystem::<Logins>()
+                    .log_in(jid.as_str(), &secret, FROM)
+                    .await
+                    .is_ok()
+            }),
+            EntryPoint::ConsoleSso => Box::pin(async move {
+                services
+                    .subsystem::<Logins>()
+                    .sign_on(&sign_on(jid).await, None, FROM)
+                    .await
+                    .is_ok()
+            }),
             EntryPoint::ConsoleCookie => {
                 let (cookie, _) = self.console_login(&jid).await;
-                Box::pin(async move { matches!(services.logins.find(&cookie, FROM, true).await, Ok(Some(_))) })
+                Box::pin(async move {
+                    matches!(
+                        services.subsystem::<Logins>().find(&cookie, FROM, true).await,
+                        Ok(Some(_))
+                    )
+                })
             }
             EntryPoint::Rest => {
                 let token = self.api_token(&jid).await;
@@ -375,7 +387,7 @@ impl World {
     }
 
     async fn console_login(&self, jid: &Jid) -> (Token, Actor) {
-        let logins = &self.portal.services().logins;
+        let logins = self.portal.services().subsystem::<Logins>();
         let Ok(LoginStep::In(cookie, actor)) = logins.log_in(jid.as_str(), &password(PASSWORD), OFFICE).await else {
             panic!("the console login failed");
         };
@@ -439,9 +451,7 @@ impl World {
             host: HOST.to_owned(),
             ..OpenfireApiSettings::default()
         };
-        self.portal
-            .services()
-            .openfire_caller(&settings, Proof::Header(&header), FROM)
+        logins::openfire_caller(self.portal.services(), &settings, Proof::Header(&header), FROM)
             .await
             .is_ok()
     }

@@ -10,12 +10,12 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use logins::{Applied, CheckResults, Configured, Install, LoginError, LoginStep, Logins, Setup, Written};
 use ops::{
     Actor, OpsError, Page, Role, Services,
     access::{ConsoleSettings, ListAdministrators, RevokeRole, RoleName, Token},
     accounts::{DeleteAccount, UnlockAccount},
     audit::ListAuditLog,
-    logins::{Applied, CheckResults, Configured, Install, LoginError, LoginStep, Setup, Written},
 };
 use storage::{Clock, Options, Storage};
 use testkit_ops::grant;
@@ -110,7 +110,12 @@ impl ConsoleFixture {
 
     /// Logs in without a second factor.
     pub(crate) async fn log_in(&self, address: &str) -> (Token, Actor) {
-        match self.logins.log_in(address, &password("secret"), FROM).await.unwrap() {
+        match self
+            .subsystem::<Logins>()
+            .log_in(address, &password("secret"), FROM)
+            .await
+            .unwrap()
+        {
             LoginStep::In(token, actor) => (token, actor),
             LoginStep::Code(_) => panic!("a code is asked for"),
         }
@@ -129,25 +134,55 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
     assert_eq!((actor.role(), actor.address()), (&Role::Owner, Some(FROM)));
     fixture.wait(899);
     assert!(
-        fixture.logins.find(&token, FROM, true).await.unwrap().is_some(),
+        fixture
+            .subsystem::<Logins>()
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .is_some(),
         "a page"
     );
     fixture.wait(899);
     assert!(
-        fixture.logins.find(&token, FROM, false).await.unwrap().is_some(),
+        fixture
+            .subsystem::<Logins>()
+            .find(&token, FROM, false)
+            .await
+            .unwrap()
+            .is_some(),
         "does not extend the login"
     );
     fixture.wait(3);
-    assert!(fixture.logins.find(&token, FROM, true).await.unwrap().is_none(), "idle");
+    assert!(
+        fixture
+            .subsystem::<Logins>()
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .is_none(),
+        "idle"
+    );
 
     let (token, _) = fixture.log_in("a").await;
     for _ in 0..(12 * 6) {
-        assert!(fixture.logins.find(&token, FROM, true).await.unwrap().is_some());
+        assert!(
+            fixture
+                .subsystem::<Logins>()
+                .find(&token, FROM, true)
+                .await
+                .unwrap()
+                .is_some()
+        );
         fixture.wait(600);
     }
     fixture.wait(1);
     assert!(
-        fixture.logins.find(&token, FROM, true).await.unwrap().is_none(),
+        fixture
+            .subsystem::<Logins>()
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .is_none(),
         "half a day"
     );
 }
@@ -164,7 +199,10 @@ async fn account_without_a_role_gets_the_same_error_as_a_wrong_password() {
         ("", "secret"),
         ("a\0b", "sec\0ret"),
     ] {
-        let refused = fixture.logins.log_in(address, &password(secret), FROM).await;
+        let refused = fixture
+            .subsystem::<Logins>()
+            .log_in(address, &password(secret), FROM)
+            .await;
         assert!(matches!(refused, Err(LoginError::Wrong)), "{address}: {refused:?}");
     }
 }

@@ -8,12 +8,11 @@ use auth::{
     admission::{EntryPoint, on_behalf_of},
 };
 use futures_util::future::join_all;
+use logins::{Logins, Setup, self_service::SelfService};
 use ops::{
     Role, Services,
     access::{ListLockouts, Token},
-    logins::Setup,
     openfire_api::{Authentication, OpenfireApiSettings, Proof},
-    self_service::SelfService,
 };
 use protocol::sasl::payload::encode;
 use storage::HostId;
@@ -172,7 +171,7 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
         }
         EntryPoint::PortalPassword => portal.log_in(HOST, name, &typed, from).await.is_ok(),
         EntryPoint::ConsolePassword => services
-            .logins
+            .subsystem::<Logins>()
             .log_in(&format!("{name}@{HOST}"), &typed, from)
             .await
             .is_ok(),
@@ -184,11 +183,16 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
                 redirect_uri: String::new(),
                 secret: secret.to_owned(),
             };
-            services.finish_sign_on(&attempt, "code=guess", from).await.is_ok()
+            logins::finish_sign_on(services, &attempt, "code=guess", from)
+                .await
+                .is_ok()
         }
         EntryPoint::PortalCookie => matches!(portal.find(cookie, from).await, Ok(Some(_))),
         EntryPoint::ChatTicket => matches!(portal.redeem_ticket(&cookie, None, from).await, Ok(Some(_))),
-        EntryPoint::ConsoleCookie => matches!(services.logins.find(&cookie, from, true).await, Ok(Some(_))),
+        EntryPoint::ConsoleCookie => matches!(
+            services.subsystem::<Logins>().find(&cookie, from, true).await,
+            Ok(Some(_))
+        ),
         EntryPoint::Rest => services.token_actor(&format!("hearth_{token}"), from).await.is_ok(),
         EntryPoint::OpenfirePassword => {
             let header = format!("Basic {}", encode(format!("{name}:{secret}").as_bytes()));
@@ -229,7 +233,7 @@ async fn call_openfire(services: &Services, proof: Proof<'_>, from: IpAddr) -> b
         host: HOST.to_owned(),
         ..OpenfireApiSettings::default()
     };
-    services.openfire_caller(&settings, proof, from).await.is_ok()
+    logins::openfire_caller(services, &settings, proof, from).await.is_ok()
 }
 
 /// Knows only `juliet`, and takes 200 ms per request.

@@ -1,10 +1,10 @@
 //! Rules for new passwords, and the time of the last login.
 
 use auth::{PasswordError, PasswordRules};
+use logins::{LoginError, Logins};
 use ops::{
     OpsError, Role,
     accounts::{AddAccount, CheckNewAccount, Password, SetPassword, ShowAccount},
-    logins::LoginError,
 };
 
 use crate::{
@@ -130,7 +130,13 @@ async fn a_generated_password_is_strong_enough_for_everybody() {
         .await
         .map(|it| it.closed_sessions);
     assert_eq!(min_length(set), None);
-    assert!(fixture.logins.log_in("a@one.example", &generated, FROM).await.is_ok());
+    assert!(
+        fixture
+            .subsystem::<Logins>()
+            .log_in("a@one.example", &generated, FROM)
+            .await
+            .is_ok()
+    );
 }
 
 #[tokio::test]
@@ -150,7 +156,10 @@ async fn only_a_login_that_succeeds_at_the_console_is_a_last_login() {
             .unwrap()
             .last_login
     };
-    let refused = fixture.logins.log_in("b@one.example", &password("secret"), FROM).await;
+    let refused = fixture
+        .subsystem::<Logins>()
+        .log_in("b@one.example", &password("secret"), FROM)
+        .await;
     assert!(matches!(refused, Err(LoginError::Wrong)), "b has no role");
     assert_eq!(last_login("b@one.example").await, None);
     fixture.log_in("a@one.example").await;

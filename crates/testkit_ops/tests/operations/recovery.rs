@@ -5,10 +5,10 @@ use std::{
     sync::Arc,
 };
 
+use logins::self_service::SelfService;
 use ops::{
     OpsError,
     invitations::{CreatePasswordLink, MailPasswordLink},
-    self_service::SelfService,
     server::TestMail,
 };
 use storage::AccountId;

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use logins::{LoginError, LoginStep, Logins};
 use ops::{
     Actor, OpsError, Page, Role,
     access::{
@@ -9,7 +10,6 @@ use ops::{
         SecondFactorRule, ShowEnrolment, ShowSecondFactor, Token,
     },
     audit::ListAuditLog,
-    logins::{LoginError, LoginStep},
 };
 use sealing::{KeyStore, SecretKey};
 use storage::Clock;
@@ -46,11 +46,19 @@ impl ConsoleFixture {
     /// Logs in with a code.
     async fn enter(&self, code: &str) -> Result<(), LoginError> {
         let token = self.waits("a").await;
-        self.logins.enter_code(&token, code, FROM).await.map(drop)
+        self.subsystem::<Logins>()
+            .enter_code(&token, code, FROM)
+            .await
+            .map(drop)
     }
 
     async fn waits(&self, address: &str) -> Token {
-        match self.logins.log_in(address, &password("secret"), FROM).await.unwrap() {
+        match self
+            .subsystem::<Logins>()
+            .log_in(address, &password("secret"), FROM)
+            .await
+            .unwrap()
+        {
             LoginStep::Code(token) => token,
             LoginStep::In(..) => panic!("no code is asked for"),
         }
@@ -85,11 +93,16 @@ async fn login_with_a_second_factor_needs_a_code() {
 
     let token = fixture.waits("a").await;
     assert!(
-        fixture.logins.find(&token, FROM, true).await.unwrap().is_none(),
+        fixture
+            .subsystem::<Logins>()
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .is_none(),
         "the login is not complete without a code"
     );
     let code = app.code_at(fixture.now());
-    let replayed = fixture.logins.enter_code(&token, &code, FROM).await;
+    let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
     assert!(
         matches!(replayed, Err(LoginError::WrongCode)),
         "it was used to confirm: {replayed:?}"
@@ -97,18 +110,25 @@ async fn login_with_a_second_factor_needs_a_code() {
     fixture.wait(30);
     let code = app.code_at(fixture.now());
     let (entered, _) = fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &format!(" {} {} ", &code[..3], &code[3..]), FROM)
         .await
         .unwrap();
-    assert!(fixture.logins.find(&entered, FROM, true).await.unwrap().is_some());
+    assert!(
+        fixture
+            .subsystem::<Logins>()
+            .find(&entered, FROM, true)
+            .await
+            .unwrap()
+            .is_some()
+    );
     let again = fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
     assert!(matches!(again, Err(LoginError::TooLate)), "{again:?}");
     let token = fixture.waits("a").await;
-    let replayed = fixture.logins.enter_code(&token, &code, FROM).await;
+    let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
     assert!(matches!(replayed, Err(LoginError::WrongCode)), "{replayed:?}");
 }
 
@@ -141,7 +161,7 @@ async fn login_that_waits_for_a_code_expires_after_five_minutes() {
     let token = fixture.waits("a").await;
     fixture.wait(301);
     let late = fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
     assert!(matches!(late, Err(LoginError::TooLate)), "{late:?}");
@@ -156,18 +176,22 @@ async fn recovery_code_works_once() {
     assert_eq!(codes.len(), 10);
     let token = fixture.waits("a").await;
     fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &codes[0].to_uppercase(), FROM)
         .await
         .unwrap();
     let token = fixture.waits("a").await;
-    let again = fixture.logins.enter_code(&token, &codes[0], FROM).await;
+    let again = fixture.subsystem::<Logins>().enter_code(&token, &codes[0], FROM).await;
     assert!(matches!(again, Err(LoginError::WrongCode)), "{again:?}");
     assert_eq!(fixture.call(&actor, ShowSecondFactor).await.unwrap().recovery_codes, 9);
     let renewed = fixture.call(&actor, RenewRecoveryCodes).await.unwrap();
-    let old = fixture.logins.enter_code(&token, &codes[1], FROM).await;
+    let old = fixture.subsystem::<Logins>().enter_code(&token, &codes[1], FROM).await;
     assert!(matches!(old, Err(LoginError::WrongCode)), "{old:?}");
-    fixture.logins.enter_code(&token, &renewed[0], FROM).await.unwrap();
+    fixture
+        .subsystem::<Logins>()
+        .enter_code(&token, &renewed[0], FROM)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -179,21 +203,21 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
     fixture.wait(30);
     let token = fixture.waits("a").await;
     for _ in 0..5 {
-        let wrong = fixture.logins.enter_code(&token, "12345", FROM).await;
+        let wrong = fixture.subsystem::<Logins>().enter_code(&token, "12345", FROM).await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }
     // The correct code is refused as well, even with the right password and from another address.
     let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
     let token = fixture.waits("a").await;
     let right = fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), elsewhere)
         .await;
     assert!(matches!(right, Err(LoginError::NotNow(_))), "{right:?}");
     fixture.wait(900);
     let token = fixture.waits("a").await;
     fixture
-        .logins
+        .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await
         .unwrap();
@@ -204,13 +228,23 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
         ..auth::Settings::default()
     });
     for _ in 0..2 {
-        let Ok(LoginStep::Code(token)) = fixture.logins.log_in("a", &password("secret"), elsewhere).await else {
+        let Ok(LoginStep::Code(token)) = fixture
+            .subsystem::<Logins>()
+            .log_in("a", &password("secret"), elsewhere)
+            .await
+        else {
             panic!("an administrator who has logged in from there is not refused");
         };
-        let wrong = fixture.logins.enter_code(&token, "12345", elsewhere).await;
+        let wrong = fixture
+            .subsystem::<Logins>()
+            .enter_code(&token, "12345", elsewhere)
+            .await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }
-    let refused = fixture.logins.log_in("b", &password("secret"), elsewhere).await;
+    let refused = fixture
+        .subsystem::<Logins>()
+        .log_in("b", &password("secret"), elsewhere)
+        .await;
     assert!(matches!(refused, Err(LoginError::NotNow(_))), "{refused:?}");
 }
 
@@ -222,7 +256,7 @@ async fn confirmed_identity_expires() {
     let (token, actor) = fixture.log_in("a").await;
     let is_proven = async || {
         fixture
-            .logins
+            .subsystem::<Logins>()
             .find(&token, FROM, true)
             .await
             .unwrap()
@@ -232,13 +266,16 @@ async fn confirmed_identity_expires() {
     assert!(is_proven().await, "just logged in");
     fixture.wait(601);
     assert!(!is_proven().await);
-    let wrong = fixture.logins.prove(&actor, &token, &password("wrong"), "", FROM).await;
+    let wrong = fixture
+        .subsystem::<Logins>()
+        .prove(&actor, &token, &password("wrong"), "", FROM)
+        .await;
     assert!(
         matches!(wrong, Err(LoginError::Wrong)) && !is_proven().await,
         "{wrong:?}"
     );
     fixture
-        .logins
+        .subsystem::<Logins>()
         .prove(&actor, &token, &password("secret"), "", FROM)
         .await
         .unwrap();
@@ -247,13 +284,13 @@ async fn confirmed_identity_expires() {
     let (app, _) = fixture.enrol(&actor).await;
     fixture.wait(601);
     let alone = fixture
-        .logins
+        .subsystem::<Logins>()
         .prove(&actor, &token, &password("secret"), "", FROM)
         .await;
     assert!(matches!(alone, Err(LoginError::WrongCode)), "{alone:?}");
     let code = app.code_at(fixture.now());
     fixture
-        .logins
+        .subsystem::<Logins>()
         .prove(&actor, &token, &password("secret"), &code, FROM)
         .await
         .unwrap();
@@ -275,12 +312,17 @@ async fn required_second_factor_must_be_set_up_first() {
         ..ConsoleSettings::default()
     }));
     let (token, actor) = fixture.log_in("a").await;
-    let login = fixture.logins.find(&token, FROM, true).await.unwrap().unwrap();
+    let login = fixture
+        .subsystem::<Logins>()
+        .find(&token, FROM, true)
+        .await
+        .unwrap()
+        .unwrap();
     assert!(login.is_factor_required && !login.has_second_factor);
     fixture.enrol(&actor).await;
     assert!(
         fixture
-            .logins
+            .subsystem::<Logins>()
             .find(&token, FROM, true)
             .await
             .unwrap()
@@ -354,7 +396,10 @@ async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
         ("hunter2\0", "a", FROM),
         ("hunter2\0", "a", elsewhere),
     ] {
-        let refused = fixture.logins.log_in(address, &password(secret), from).await;
+        let refused = fixture
+            .subsystem::<Logins>()
+            .log_in(address, &password(secret), from)
+            .await;
         assert!(refused.is_err());
     }
     let page = ListAuditLog {
@@ -381,7 +426,10 @@ async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
         ]
     );
     fixture.wait(60);
-    let _ = fixture.logins.log_in("a", &password("wrong"), FROM).await;
+    let _ = fixture
+        .subsystem::<Logins>()
+        .log_in("a", &password("wrong"), FROM)
+        .await;
     assert_eq!(fixture.call(&local(), page).await.unwrap().entries.len(), 3);
 }
 
@@ -393,16 +441,34 @@ async fn logging_out_everywhere_ends_all_own_logins() {
     let (one, actor) = fixture.log_in("a").await;
     let (other, _) = fixture.log_in("a").await;
     let (foreign, _) = fixture.log_in("b").await;
-    let logins = fixture.logins.list(&one).await.unwrap();
+    let logins = fixture.subsystem::<Logins>().list(&one).await.unwrap();
     assert_eq!(
         (logins.len(), logins.iter().filter(|login| login.is_this).count()),
         (2, 1)
     );
-    fixture.logins.log_out_everywhere(&actor, &one).await.unwrap();
+    fixture
+        .subsystem::<Logins>()
+        .log_out_everywhere(&actor, &one)
+        .await
+        .unwrap();
     for token in [&one, &other] {
-        assert!(fixture.logins.find(token, FROM, true).await.unwrap().is_none());
+        assert!(
+            fixture
+                .subsystem::<Logins>()
+                .find(token, FROM, true)
+                .await
+                .unwrap()
+                .is_none()
+        );
     }
-    assert!(fixture.logins.find(&foreign, FROM, true).await.unwrap().is_some());
+    assert!(
+        fixture
+            .subsystem::<Logins>()
+            .find(&foreign, FROM, true)
+            .await
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]

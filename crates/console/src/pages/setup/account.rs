@@ -6,7 +6,8 @@ use axum::{
     http::{StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{OpsError, accounts::Password, logins::LoginStep};
+use logins::{LoginStep, Logins};
+use ops::{OpsError, accounts::Password};
 
 use super::{FORM_EXPIRED, Step};
 use crate::{
@@ -78,7 +79,11 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
     let used = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
     let mut cookies: Vec<_> = used.map(|cookie| cookie.unset(channel)).into();
     if let Some(client) = client
-        && let Ok(LoginStep::In(token, owner)) = console.services.logins.log_in(&address, &password, client).await
+        && let Ok(LoginStep::In(token, owner)) = console
+            .services
+            .subsystem::<Logins>()
+            .log_in(&address, &password, client)
+            .await
     {
         cookies.push(Cookie::Login.set(&token.reveal(), channel));
         let invitation = welcome::invite(&console.services, &owner).await;

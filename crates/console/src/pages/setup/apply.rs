@@ -5,10 +5,8 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{
-    OpsError,
-    logins::{Applied, Written},
-};
+use logins::{Applied, Written};
+use ops::OpsError;
 
 use super::Step;
 use crate::{

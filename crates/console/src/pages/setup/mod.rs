@@ -15,7 +15,8 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{Grant, logins::SetupToken};
+use logins::SetupToken;
+use ops::Grant;
 
 use crate::{
     Console, auth,

@@ -3,9 +3,8 @@
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
+use ops::{OpsError, audit::Audit};
 use parking_lot::Mutex;
-
-use crate::{OpsError, audit::Audit};
 
 /// Upper limit for addresses with an entry of their own in a minute. All others share one, which limits an attack to
 /// 50,000 entries a day on one node.

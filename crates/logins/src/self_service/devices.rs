@@ -1,10 +1,10 @@
 //! The devices of a user. After single sign-on, each one gets a password of its own: today's apps know nothing else.
 
 use auth::DeviceSecret;
+use ops::prelude::*;
 use storage::DeviceId;
 
 use super::{SelfService, User, provider_of};
-use crate::operation::prelude::*;
 
 /// Longest name of a device, in characters.
 const NAME_CHARS_MAX: usize = 60;

@@ -8,6 +8,13 @@ use std::{
 
 use auth::admission::{EntryPoint, Grant, Subject};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use ops::{
+    Actor, OpsError, Services,
+    accounts::{AddAccount, DeleteAccount, Password},
+    audit::Entry,
+    lookup::{account_address, find_account},
+    server::Finding,
+};
 use parking_lot::Mutex;
 use protocol::Jid;
 use storage::{DatabaseKind, RoleChange};
@@ -15,13 +22,6 @@ use subtle::ConstantTimeEq;
 use text::{StaticText, text};
 
 use super::install::{Configured, Install, Written};
-use crate::{
-    Actor, OpsError, Services,
-    accounts::{AddAccount, DeleteAccount, Password},
-    audit::Entry,
-    lookup::{account_address, find_account},
-    server::Finding,
-};
 
 /// 144 bits: impossible to guess.
 const TOKEN_BYTES: usize = 18;

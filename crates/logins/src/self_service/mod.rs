@@ -10,7 +10,7 @@
 //! | the recovery address, which receives that link | `recovery` |
 
 mod devices;
-mod hand_over;
+pub(crate) mod hand_over;
 mod password;
 mod recovery;
 
@@ -23,17 +23,16 @@ use arc_swap::ArcSwap;
 use auth::admission::{EntryPoint, Grant, Subject};
 use futures_util::{StreamExt, TryStreamExt};
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use ops::{
+    access::Token,
+    accounts::{Device, Password},
+    lookup::{FoundAccount, prepared_or_same},
+    prelude::*,
+};
 use protocol::{Jid, sasl::FailureCondition};
 use setting::Properties;
 use sources::SignedOn;
 use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
-
-use crate::{
-    access::Token,
-    accounts::{Device, Password},
-    lookup::{FoundAccount, prepared_or_same},
-    operation::prelude::*,
-};
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
 pub(crate) use recovery::CONFIRMATION_MAILS;

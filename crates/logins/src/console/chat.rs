@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use ops::{Actor, OpsError, access::SecondFactorRule, lookup::find_account};
 use storage::AccountId;
 
 use super::{LoginError, Logins, login::unavailable};
-use crate::{Actor, OpsError, access::SecondFactorRule, lookup::find_account};
 
 impl Logins {
     /// Checks that the actor's address may administer this server (`console.allowed`).

@@ -7,16 +7,16 @@ use std::{
 
 use auth::admission::Grant;
 use limits::{Bound, Limit, Rate, Unit};
-use protocol::Jid;
-
-use super::{SelfService, User};
-use crate::{
+use ops::{
     access::{Token, token_reminder},
     accounts::Password,
     invitations::MailResetLink,
     lookup::{FoundAccount, find_account},
-    operation::prelude::*,
+    prelude::*,
 };
+use protocol::Jid;
+
+use super::{SelfService, User};
 
 /// Time in which an account gets no second mail, unless the first link was used.
 const RESET_PAUSE: Duration = Duration::from_mins(15);

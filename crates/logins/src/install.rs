@@ -2,9 +2,8 @@
 
 use std::{path::PathBuf, pin::Pin};
 
+use ops::server::Finding;
 use text::Text;
-
-use crate::server::Finding;
 
 /// Functions of the process that the set-up uses.
 pub trait Install: Send + Sync {

@@ -4,11 +4,11 @@ use std::{net::IpAddr, time::Instant};
 
 use auth::admission::{EntryPoint, Subject, on_behalf_of};
 use limits::{Bound, Limit, Rate, Unit};
+use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
 use sources::{Attempt, SignedOn, SourceError};
 use text::{Translatable, text};
 
 use super::{LoginError, LoginStep, Logins, login::unavailable};
-use crate::{Actor, OpsError, Services, access::Token, lookup::find_account};
 
 /// Enough for an office behind one address.
 const RATE: Rate = Rate::per_second(2, 100);
@@ -21,44 +21,48 @@ pub(crate) const SIGN_ONS: Limit = Limit {
     excess: "The page says to try again.",
 };
 
-impl Services {
-    /// Checks the query with which a browser has come back. Anybody can make one up, and each costs a question to the
-    /// provider.
-    ///
-    /// # Errors
-    /// As [`sources::Sources::finish_sign_on`], and if this IP address has come too often.
-    #[crate::boxed]
-    pub async fn finish_sign_on(&self, attempt: &Attempt, query: &str, from: IpAddr) -> Result<SignedOn, SourceError> {
-        let allowed = self
-            .logins
+/// Checks the query with which a browser has come back. Anybody can make one up, and each costs a question to the
+/// provider.
+///
+/// # Errors
+/// As [`sources::Sources::finish_sign_on`], and if this IP address has come too often.
+#[crate::boxed]
+pub async fn finish_sign_on(
+    services: &Services,
+    attempt: &Attempt,
+    query: &str,
+    from: IpAddr,
+) -> Result<SignedOn, SourceError> {
+    let allowed =
+        services
+            .subsystem::<Logins>()
             .sign_ons
             .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
-        allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
-        on_behalf_of(from, self.sources.finish_sign_on(attempt, query)).await
-    }
+    allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
+    on_behalf_of(from, services.sources.finish_sign_on(attempt, query)).await
+}
 
-    /// Whether an administrator proves their identity at a provider of single sign-on, and not by a password.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn uses_sign_on(&self, actor: &Actor) -> Result<bool, OpsError> {
-        let Actor::Account { jid, .. } = actor else {
-            return Ok(false);
-        };
-        let mut providers = self.sources.providers();
-        providers.retain(|provider| provider.host == jid.domain());
-        let Some(account) = find_account(&self.storage, jid)
-            .await?
-            .filter(|_| !providers.is_empty())
-        else {
-            return Ok(false);
-        };
-        let is_of_provider = providers
-            .iter()
-            .any(|provider| account.link.source.as_ref() == Some(&provider.source));
-        Ok(is_of_provider || self.storage.administrators().needs_sign_on(account.id).await?)
-    }
+/// Whether an administrator proves their identity at a provider of single sign-on, and not by a password.
+///
+/// # Errors
+/// If the database fails.
+#[crate::boxed]
+pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, OpsError> {
+    let Actor::Account { jid, .. } = actor else {
+        return Ok(false);
+    };
+    let mut providers = services.sources.providers();
+    providers.retain(|provider| provider.host == jid.domain());
+    let Some(account) = find_account(&services.storage, jid)
+        .await?
+        .filter(|_| !providers.is_empty())
+    else {
+        return Ok(false);
+    };
+    let is_of_provider = providers
+        .iter()
+        .any(|provider| account.link.source.as_ref() == Some(&provider.source));
+    Ok(is_of_provider || services.storage.administrators().needs_sign_on(account.id).await?)
 }
 
 impl Logins {

@@ -11,15 +11,15 @@ use std::{
 
 use auth::admission::{EntryPoint, Grant, Subject};
 use limits::{Bound, Limit, Rate, Unit};
-use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
-
-use super::{SelfService, User};
-use crate::{
+use ops::{
     access::Token,
     accounts::Password,
     lookup::{FoundAccount, account_address, find_account},
-    operation::prelude::*,
+    prelude::*,
 };
+use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
+
+use super::{SelfService, User};
 
 /// Path of the confirmation page. The token is in the query parameter `token`.
 pub const CONFIRMATION_PATH: &str = "/account/mail/confirm";

@@ -6,42 +6,41 @@
 use std::{net::IpAddr, time::Duration};
 
 use auth::admission::{EntryPoint, Subject};
+use ops::{access::Token, accounts::Password, lookup::find_account, prelude::*};
 use protocol::Jid;
 use storage::DevicePassword;
 
 use super::{SelfService, User};
-use crate::{access::Token, accounts::Password, lookup::find_account, operation::prelude::*};
+use crate::Logins;
 
 /// Time for the browser to load the chat page.
 const TICKET_LASTS: Duration = Duration::from_mins(2);
 
-impl Services {
-    /// Makes a ticket for the own account of an administrator, for [`SelfService::redeem_ticket`]. Call it only after a
-    /// recent proof of the password: a chat session can run an administrator's commands.
-    ///
-    /// # Errors
-    /// If the actor is not a person with an account, their console `cookie` has been revoked, or the database fails.
-    #[crate::boxed]
-    pub async fn chat_ticket(&self, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
-        let Actor::Account { jid, .. } = actor else {
-            return Err(actor.denied(text!("the server")));
-        };
-        let account = find_account(&self.storage, jid).await?;
-        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
-        // The credentials version was read first, so a concurrent revocation invalidates either it or the cookie.
-        if self.logins.list(cookie).await?.is_empty() {
-            return Err(auth::PasswordError::OutdatedLogin.into());
-        }
-
-        let (ticket, expires_at) = (Token::generate(), storage::later(self.now(), TICKET_LASTS));
-        let (accounts, account) = (self.storage.accounts(), (account.id, account.credentials_version));
-        let is_added = accounts
-            .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
-            .await?;
-        is_added
-            .then_some(ticket)
-            .ok_or_else(|| auth::PasswordError::OutdatedLogin.into())
+/// Makes a ticket for the own account of an administrator, for [`SelfService::redeem_ticket`]. Call it only after a
+/// recent proof of the password: a chat session can run an administrator's commands.
+///
+/// # Errors
+/// If the actor is not a person with an account, their console `cookie` has been revoked, or the database fails.
+#[crate::boxed]
+pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
+    let Actor::Account { jid, .. } = actor else {
+        return Err(actor.denied(text!("the server")));
+    };
+    let account = find_account(&services.storage, jid).await?;
+    let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+    // The credentials version was read first, so a concurrent revocation invalidates either it or the cookie.
+    if services.subsystem::<Logins>().list(cookie).await?.is_empty() {
+        return Err(auth::PasswordError::OutdatedLogin.into());
     }
+
+    let (ticket, expires_at) = (Token::generate(), storage::later(services.now(), TICKET_LASTS));
+    let (accounts, account) = (services.storage.accounts(), (account.id, account.credentials_version));
+    let is_added = accounts
+        .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
+        .await?;
+    is_added
+        .then_some(ticket)
+        .ok_or_else(|| auth::PasswordError::OutdatedLogin.into())
 }
 
 impl SelfService {

@@ -1,4 +1,4 @@
-//! Console logins, and the set-up with the first administrator.
+//! Console logins.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -7,13 +7,10 @@
 //! | single sign-on | `sign_on` |
 //! | commands from chat clients: allowed networks and second factor | `chat` |
 //! | failed logins in the audit log | `failed` |
-//! | set-up: domain, database, first administrator | `setup`, and its interface to the process: `install` |
 
 mod chat;
 mod failed;
-mod install;
 mod login;
-mod setup;
 mod sign_on;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -25,21 +22,20 @@ use auth::{
 };
 use jiff::Timestamp;
 use limits::KeyedRate;
+use ops::{
+    Actor, OpsError, Role, Services, Subsystem,
+    access::{ConsoleSettings, SecondFactorRule, Token, account_id},
+    audit::{Audit, Entry},
+};
 use protocol::Jid;
 use sealing::Sealing;
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
 
-use crate::{
-    Actor, OpsError, Role,
-    access::{ConsoleSettings, SecondFactorRule, Token},
-    audit::{Audit, Entry},
-};
 use failed::FailedLogins;
 
-pub use install::{CheckResults, Configured, Install, Written};
-pub use setup::{Applied, Setup, SetupInfo, SetupToken};
 pub(crate) use sign_on::SIGN_ONS;
+pub use sign_on::{finish_sign_on, uses_sign_on};
 
 /// Maximum duration of a login, even without idle time.
 pub const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
@@ -122,6 +118,8 @@ impl Translatable for LoginError {
 }
 
 text::impl_display!(LoginError);
+
+impl Subsystem for Logins {}
 
 impl Logins {
     /// Logins of the accounts in `storage`, whose passwords `authenticator` checks.
@@ -245,6 +243,20 @@ impl Logins {
             absolute: LOGIN_MAX,
         }
     }
+}
+
+/// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who has this console login.
+///
+/// # Errors
+/// If the database fails.
+#[crate::boxed]
+pub async fn log_out_everywhere(services: &Services, actor: &Actor, token: &Token) -> Result<(), OpsError> {
+    services.subsystem::<Logins>().log_out_everywhere(actor, token).await?;
+    if let Actor::Account { jid, .. } = actor {
+        let account = account_id(&services.storage, jid.bare_str()).await?;
+        services.sessions.access_changed(jid, account).await;
+    }
+    Ok(())
 }
 
 fn actor(session: &Grant<ConsoleSession>, jid: Jid) -> Option<Actor> {

@@ -8,18 +8,18 @@ use auth::{
     admission::{EntryPoint, Grant, Subject},
     totp,
 };
-use protocol::{Jid, sasl::FailureCondition};
-use storage::{AccountId, PendingConsoleLogin};
-use text::{Text, Translatable, text};
-
-use super::{LoginError, LoginStep, Logins};
-use crate::{
+use ops::{
     Actor, OpsError, Role,
     access::{Token, decrypt_secret, recovery, without_spaces},
     accounts::Password,
     audit::Entry,
     lookup::account_address,
 };
+use protocol::{Jid, sasl::FailureCondition};
+use storage::{AccountId, PendingConsoleLogin};
+use text::{Text, Translatable, text};
+
+use super::{LoginError, LoginStep, Logins};
 
 impl Logins {
     /// Checks a password and starts a login, or asks for a code. An address without a domain belongs to the first host.

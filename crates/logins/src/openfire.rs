@@ -1,0 +1,93 @@
+//! Authenticates callers of the Openfire REST API by token, shared secret or password.
+
+use std::net::IpAddr;
+
+use auth::{
+    LoginKind,
+    admission::{EntryPoint, Grant, Subject},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use ops::{
+    Actor, Role, Services,
+    access::{ConsoleSettings, SecondFactorRule, TokenError, is_api_token},
+    accounts::Password,
+    openfire_api::{Authentication, CALLER, OpenfireApiSettings, Proof, Refusal},
+};
+use protocol::Jid;
+use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq as _;
+
+use crate::{LoginError, Logins};
+
+/// Finds the caller of a request.
+///
+/// # Errors
+/// If the proof is wrong, or the address is blocked.
+pub async fn openfire_caller(
+    services: &Services,
+    settings: &OpenfireApiSettings,
+    proof: Proof<'_>,
+    from: IpAddr,
+) -> Result<Actor, Refusal> {
+    let grant = match (proof, settings.authentication) {
+        (Proof::Header(token) | Proof::Secret(token), _) if is_api_token(token) => {
+            let actor = services.token_actor_at(EntryPoint::OpenfireToken, token, from).await;
+            return actor.map_err(|error| match error {
+                TokenError::Wrong => Refusal::Unauthorized,
+                TokenError::TooManyAttempts => Refusal::Blocked,
+                TokenError::Denied(denial) => denial.into(),
+                TokenError::Failed(error) => Refusal::Failed(error),
+            });
+        }
+        (Proof::Header(header), Authentication::Basic) => check_basic(services, &settings.host, header, from).await?,
+        (Proof::Header(secret) | Proof::Secret(secret), _) => {
+            // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
+            let arrival = services.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
+            let is_right: bool = Sha256::digest(secret)[..]
+                .ct_eq(&Sha256::digest(&settings.secret)[..])
+                .into();
+            if !is_right || secret.is_empty() {
+                services.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
+                return Err(Refusal::Unauthorized);
+            }
+            let role = Role::Host(settings.host.clone());
+            let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?;
+            arrival.admit(Subject::host(&settings.host), (jid, role)).await?
+        }
+    };
+    Ok(Actor::program(&grant, CALLER.to_owned(), None))
+}
+
+async fn check_basic(
+    services: &Services,
+    host: &str,
+    header: &str,
+    from: IpAddr,
+) -> Result<Grant<(Jid, Role)>, Refusal> {
+    let encoded = header
+        .split_once(' ')
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
+    let decoded = encoded.and_then(|(_, encoded)| String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok());
+    let (name, password) = decoded
+        .as_deref()
+        .and_then(|it| it.split_once(':'))
+        .ok_or(Refusal::Unauthorized)?;
+    let console: ConsoleSettings = services.properties.values().await.map_err(Refusal::Failed)?.read();
+    if console.second_factor == SecondFactorRule::Required {
+        return Err(Refusal::Unauthorized);
+    }
+    let address = if name.contains('@') {
+        name.to_owned()
+    } else {
+        format!("{name}@{host}")
+    };
+    let checked = services
+        .subsystem::<Logins>()
+        .check_program(&address, &Password::new(password.to_owned()), from)
+        .await;
+    checked.map_err(|error| match error {
+        LoginError::Denied(denial) => denial.into(),
+        LoginError::NotNow(_) => Refusal::Blocked,
+        _ => Refusal::Unauthorized,
+    })
+}
