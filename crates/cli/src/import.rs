@@ -1,4 +1,4 @@
-//! `hearth import openfire`. The crate `openfire` reads the data in this process, which may read files that the server may not.
+//! `hearth import openfire`. The crate `import` reads the data in this process, which may read files that the server may not.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -6,9 +6,11 @@ use std::{
 };
 
 use clap::Args;
-use openfire::{Count, Openfire, Options, Progress, Report};
+use import::{
+    openfire::{Count, Openfire, Options, Progress, Report},
+    records::{Batch, Outcome},
+};
 use ops::{Printout, imports::ImportRecords, one_line};
-use portable::records::{Batch, Outcome};
 use text::Text;
 
 use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
@@ -56,7 +58,7 @@ impl Handmade for Import {
     }
 }
 
-impl openfire::Target for Client {
+impl import::openfire::Target for Client {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
         let stored = self.call(&ImportRecords::of(batch)).await;
         stored

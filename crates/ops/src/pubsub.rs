@@ -334,9 +334,9 @@ impl Operation for ExportPubsubNode {
 
     async fn run(self, cx: Call<'_>) -> Result<PublishedItems, OpsError> {
         let node = find_node(cx, &self.owner, &self.node).await?;
-        let items = portable::items_element(
+        let items = import::xep0227::items_element(
             &self.node,
-            &portable::published_items(&cx.storage, &node, &mut 0).await?,
+            &import::xep0227::published_items(&cx.storage, &node, &mut 0).await?,
         );
         let xml = Element::new("pubsub", ns::PUBSUB).child(items).to_xml();
         Ok(PublishedItems { xml })

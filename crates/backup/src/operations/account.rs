@@ -290,7 +290,7 @@ impl Restoring<'_> {
                 private.set(self.id, &name, &namespace, &xml, usize::MAX).await?;
             }
         }
-        match portable::load_nodes(backup, self.jid.as_str(), &mut 0).await {
+        match import::xep0227::load_nodes(backup, self.jid.as_str(), &mut 0).await {
             Err(StorageError::TooLarge { .. }) => self
                 .notes
                 .push(text!("The published data was left out: it is too large.")),
@@ -301,7 +301,7 @@ impl Restoring<'_> {
                             node.forget(&address);
                         }
                     }
-                    portable::store_node(&cx.storage, self.id, self.jid, &node).await?;
+                    import::xep0227::store_node(&cx.storage, self.id, self.jid, &node).await?;
                 }
             }
         }

@@ -262,11 +262,11 @@ impl SelfService {
                 "you have exported your data several times; try again in 20 minutes"
             ))
         })?;
-        let parts = portable::export(
+        let parts = import::xep0227::export(
             &self.services.storage,
             account,
             &user.jid,
-            portable::PasswordKeys::LeftOut,
+            import::xep0227::PasswordKeys::LeftOut,
         )
         .await?;
         Ok(parts

@@ -9,7 +9,7 @@ use text::text;
 
 use crate::{OpsError, access::recovery, accounts::password_keys};
 
-pub use portable::Keys;
+pub use import::xep0227::Keys;
 
 /// An account to be exported or imported. An imported one has a password or keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

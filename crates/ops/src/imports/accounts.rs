@@ -3,7 +3,7 @@
 use std::thread;
 
 use futures_util::future::join_all;
-use portable::records::{Category, Part, RecordKind};
+use import::records::{Category, Part, RecordKind};
 use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::names_in_vcard};
 use storage::{
     Account, AccountId, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData, NodeOwner,

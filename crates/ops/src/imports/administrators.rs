@@ -5,7 +5,7 @@
 //! login would not help, because whoever guesses the password could make that change.
 
 use auth::PasswordRules;
-use portable::records::{Category, Part, Record, RecordKind};
+use import::records::{Category, Part, Record, RecordKind};
 use protocol::sasl::{
     saslprep,
     scram::{DerivedKeys, Hash},

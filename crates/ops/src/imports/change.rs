@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portable::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
+use import::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 

@@ -1,6 +1,6 @@
 //! Groups, their members, and the rosters that show them.
 
-use portable::records::{Category, Part, RecordKind};
+use import::records::{Category, Part, RecordKind};
 use storage::{Group, GroupConfig, ShownTo};
 
 use super::{

@@ -1,4 +1,4 @@
-//! Import of a whole server. The crate `openfire` reads its database, and sends [`records`] in batches.
+//! Import of a whole server. The module `openfire` reads its database, and sends [`records`] in batches.
 //!
 //! A record is compared with the digests of its parts from the last import, and only the differences are applied. The new
 //! digests are stored last. So an import can be interrupted at any moment: the next one applies the same differences again.
@@ -20,16 +20,16 @@ mod rooms;
 mod running;
 mod settings;
 
-use portable::records::{self, Batch, Message, Outcome, RecordKind};
+use import::records::{self, Batch, Message, Outcome, RecordKind};
 use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
-
-pub use running::*;
 
 use crate::{
     hosts::{AddHost, DeleteHost},
     operation::prelude::*,
 };
 use change::{Change, record_name};
+
+pub use running::*;
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ImportRecords>();

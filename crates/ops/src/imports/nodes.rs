@@ -1,6 +1,6 @@
 //! Nodes of accounts (PEP), and of the host's publish-subscribe service.
 
-use portable::records::{Category, Part};
+use import::records::{Category, Part};
 use protocol::{
     ns,
     xep::pubsub::{NodeConfig, SubscriptionOptions, known_nodes},

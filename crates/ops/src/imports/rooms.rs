@@ -1,6 +1,6 @@
 //! Chat rooms. They are written to the database, also while no server runs. A running room then reads itself again.
 
-use portable::records::{Category, Part, RecordKind};
+use import::records::{Category, Part, RecordKind};
 use protocol::Jid;
 use storage::{RoomAffiliation, RoomConfig, RoomNumber, RoomService};
 

@@ -1,12 +1,15 @@
 //! An import that the console has started. It runs in the server, which needs access to Openfire's files for that.
 
-use openfire::Openfire;
-pub use openfire::{Options as OpenfireOptions, Progress, Report};
+use import::{
+    openfire::Openfire,
+    records::{Batch, Outcome},
+};
 use parking_lot::Mutex;
-use portable::records::{Batch, Outcome};
 
 use super::ImportRecords;
 use crate::operation::prelude::*;
+
+pub use import::openfire::{Options as OpenfireOptions, Progress, Report};
 
 /// The last import on this server. Clones share it.
 #[derive(Clone, Default)]
@@ -119,7 +122,7 @@ impl RunningImport {
 
 struct Server(Services, Actor);
 
-impl openfire::Target for Server {
+impl import::openfire::Target for Server {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
         let stored = self.0.call(&self.1, ImportRecords::of(batch)).await;
         stored.map_err(|error| error.text())?.outcome()

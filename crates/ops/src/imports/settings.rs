@@ -1,6 +1,6 @@
 //! Settings, sources of accounts and roles. Most are set by their own operations, so the audit log has each of them.
 
-use portable::records::{Category, Part};
+use import::records::{Category, Part};
 use setting::Value;
 use storage::OwnArchiveLimits;
 

@@ -93,7 +93,7 @@ impl Operation for ReplaceVcard {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
-        let card = portable::parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
+        let card = import::xep0227::parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
         let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
         let (card, _) = card.ok_or_else(|| OpsError::Field(text!("this is not an XEP-0054 vCard")))?;
         cx.sessions.change(&found.jid, found.account.id, card).await

@@ -7,19 +7,10 @@
 //! - The account `vera@localhost`, which exists already, does not change.
 //! - The export of an imported account is well-formed, and so is all that its user gets after a login.
 
-// The command's reader. It is part of the server's binary, which no crate can depend on.
-#[path = "../../../../cli/src/portable/archive_file.rs"]
-mod archive_file;
-#[path = "../../../../cli/src/portable/files.rs"]
-mod files;
-#[path = "../../../../cli/src/portable/openfire.rs"]
-mod openfire;
-#[path = "../../../../cli/src/portable/user_reader.rs"]
-mod user_reader;
-
 use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
 
 use futures_util::TryStreamExt;
+use import::xep0227::reader::{self, AccountReader, ArchiveFile, Found};
 use ops::{
     Page, Services,
     accounts::{AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportArchive},
@@ -32,8 +23,6 @@ use crate::{
     server::{Server, root},
     xml::assert_well_formed,
 };
-use archive_file::ArchiveFile;
-use files::{AccountReader, Found};
 
 const EXISTING: &str = "vera@localhost";
 /// Text that is only in the file outside the folder.
@@ -130,7 +119,7 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
                 continue;
             }
         };
-        let address = files::address(&host, &user);
+        let address = reader::address(&host, &user);
         let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
         let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
         assert!(has_secret || !document.contains(SECRET), "a file outside was read");

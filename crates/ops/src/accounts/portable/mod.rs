@@ -1,20 +1,21 @@
-//! Export and import of accounts with all their data (XEP-0227). The crate `portable` reads and writes the documents.
+//! Export and import of accounts with all their data (XEP-0227). The module `xep0227` reads and writes the documents.
 //!
 //! Users without a password get an account without one. If the host has sources with passwords, one must have them.
 //!
 //! An account is refused only if its keys cannot be used, if no source has it, or if its name, roster or
 //! block list cannot be stored. Of all other data, an import leaves out what is not valid or not supported, and notes it.
 
-mod import;
 mod incomplete;
 mod quotas;
+mod store;
 
 use futures_util::{StreamExt, TryStreamExt};
-use portable::{Omissions, too_large};
-pub use portable::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
+use import::xep0227::{Omissions, too_large};
 
 use super::{ImportResult, OmittedData, creation::Creator};
 use crate::operation::prelude::*;
+
+pub use import::xep0227::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
 
 /// Export all data of one account as an XEP-0227 document.
 ///
@@ -39,11 +40,11 @@ impl Operation for ExportAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let found = cx.account(&self.jid).await?;
-        let parts = portable::export(
+        let parts = import::xep0227::export(
             &cx.storage,
             found.account.id,
             &found.jid,
-            portable::PasswordKeys::Included,
+            import::xep0227::PasswordKeys::Included,
         )
         .await?;
         Ok(parts.ok_or(OpsError::NoAccount(found.jid))?.err_into().boxed())
@@ -78,8 +79,9 @@ impl Operation for ImportArchive {
         }
         let found = cx.account(&self.jid).await?;
         let mut left_out = Omissions::default();
-        let messages = portable::read_archive(&self.archive, &found.jid, &mut left_out).map_err(OpsError::Record)?;
-        portable::store_archive(&cx.storage, found.account.id, messages).await?;
+        let messages =
+            import::xep0227::read_archive(&self.archive, &found.jid, &mut left_out).map_err(OpsError::Record)?;
+        import::xep0227::store_archive(&cx.storage, found.account.id, messages).await?;
         let omission = |what| OmittedData {
             jid: found.jid.to_string(),
             what,

@@ -1,0 +1,184 @@
+//! Addresses in Openfire's data. They get the new domain, if there is one.
+
+use data_encoding::{BASE32HEX, HEXLOWER};
+use md5::{Digest as _, Md5};
+use protocol::{Element, Jid, element::Node, jid::escaping::localpart};
+use text::{Text, text};
+
+use crate::openfire::{
+    Options,
+    properties::{Properties, no_domain},
+    tables::Tables,
+};
+
+pub(crate) struct Addresses {
+    host: String,
+    /// Openfire's domains, if they are not the host.
+    old: Vec<String>,
+    /// Subdomains of Openfire's services. Other subdomains may be other servers.
+    services: Vec<String>,
+    /// Those of them that have chat rooms.
+    room_services: Vec<String>,
+}
+
+impl Addresses {
+    pub(crate) fn new(options: &Options, properties: &Properties, tables: &Tables) -> Result<Self, Text> {
+        let domain = |text: &str| Jid::from_parts(None, text.trim(), None).map(|jid| jid.to_string());
+        let named = |name: &String| domain(name).map_err(|_| text!("{name} is not a domain"));
+        let own = properties.get("xmpp.domain");
+        let host = options.host.as_ref().map(named).transpose()?;
+        let host = host.or_else(|| domain(own?).ok()).ok_or_else(no_domain)?;
+        let mut old = options.aliases.iter().map(named).collect::<Result<Vec<_>, _>>()?;
+        old.extend(own.map(str::to_lowercase));
+        old.retain(|domain| *domain != host);
+        let subdomains = |table| {
+            Ok::<Vec<_>, Text>(
+                tables
+                    .all(table)?
+                    .iter()
+                    .map(|row| row.text("subdomain").to_lowercase())
+                    .collect(),
+            )
+        };
+        let (room_services, pubsub) = (
+            subdomains("ofmucservice")?,
+            properties.get("xmpp.pubsub.service").unwrap_or("pubsub"),
+        );
+        let services = [
+            room_services.clone(),
+            subdomains("ofextcomponentconf")?,
+            vec![pubsub.to_owned()],
+        ]
+        .concat();
+        Ok(Self {
+            host,
+            old,
+            services,
+            room_services,
+        })
+    }
+
+    pub(crate) fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// Parses an address, and gives it the new domain.
+    pub(crate) fn jid(&self, text: &str) -> Option<Jid> {
+        let (bare, resource) = text
+            .trim()
+            .split_once('/')
+            .map_or((text.trim(), None), |(bare, it)| (bare, Some(it)));
+        let (local, domain) = bare
+            .split_once('@')
+            .map_or((None, bare), |(local, domain)| (Some(local), domain));
+        let new = self
+            .old
+            .iter()
+            .find_map(|old| match domain.to_lowercase().strip_suffix(old.as_str())? {
+                "" => Some(self.host.clone()),
+                sub => self
+                    .services
+                    .iter()
+                    .any(|it| sub.strip_suffix('.') == Some(it))
+                    .then(|| format!("{sub}{}", self.host)),
+            });
+        Jid::from_parts(
+            local,
+            new.as_deref().unwrap_or(domain),
+            resource.filter(|it| !it.is_empty()),
+        )
+        .ok()
+    }
+
+    /// The localpart of an address at the host.
+    pub(crate) fn user<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
+        jid.local().filter(|_| jid.domain() == self.host)
+    }
+
+    /// The localpart for a user name or an address at the host.
+    pub(crate) fn user_or_name(&self, text: &str) -> Option<String> {
+        match text.contains('@') {
+            true => self.user(&self.jid(text)?).map(str::to_owned),
+            false => localpart(text),
+        }
+    }
+
+    /// The subdomain of an address at one of Openfire's services.
+    pub(crate) fn service<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
+        let subdomain = jid.domain().strip_suffix(&self.host)?.strip_suffix('.')?;
+        self.services.iter().any(|it| it == subdomain).then_some(subdomain)
+    }
+
+    /// Whether an address is that of a room or an occupant at one of Openfire's services.
+    pub(crate) fn is_in_room(&self, jid: &Jid) -> bool {
+        jid.local().is_some()
+            && self
+                .service(jid)
+                .is_some_and(|it| self.room_services.iter().any(|known| known == it))
+    }
+
+    /// Gives the addresses in XML the new domain. Texts of people stay as they are.
+    pub(crate) fn rewrite(&self, element: &mut Element) {
+        if self.old.is_empty() {
+            return;
+        }
+        let rewrite = |value: &mut _| {
+            let text: &str = AsRef::<str>::as_ref(value);
+            let is_old = self.old.iter().any(|old| text.contains(old.as_str()));
+            if let Some(jid) = is_old.then(|| self.jid(text)).flatten() {
+                *value = From::from(jid.as_str());
+            }
+        };
+        for (name, value) in &mut element.attributes {
+            if matches!(name.as_str(), "from" | "to" | "jid" | "by") {
+                rewrite(value);
+            }
+        }
+        for node in &mut element.nodes {
+            match node {
+                Node::Element(child) => self.rewrite(child),
+                Node::Text(text) if element.name == "JABBERID" => rewrite(text),
+                Node::Text(_) => {}
+            }
+        }
+    }
+}
+
+/// The name of the group that an address stands for. Its localpart is the name in base 32, and its resource the name's MD5.
+pub(crate) fn group_in(address: &str) -> Option<String> {
+    let ((local, _), (_, resource)) = (address.split_once('@')?, address.rsplit_once('/')?);
+    let name = String::from_utf8(BASE32HEX.decode(local.to_uppercase().as_bytes()).ok()?).ok()?;
+    (HEXLOWER.encode(&Md5::digest(&name)) == resource).then_some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_of_the_old_server_get_the_new_domain() {
+        let addresses = Addresses {
+            host: "new.example".to_owned(),
+            old: vec!["127.0.0.1".to_owned(), "chat_1".to_owned()],
+            services: vec!["conference".to_owned()],
+            room_services: Vec::new(),
+        };
+        for (old, new) in [
+            ("Ann@127.0.0.1/a@b", "ann@new.example/a@b"),
+            ("hall@conference.127.0.0.1", "hall@conference.new.example"),
+            ("ann@CHAT_1", "ann@new.example"),
+            ("ann@far.example", "ann@far.example"),
+        ] {
+            assert_eq!(addresses.jid(old).as_ref().map(Jid::as_str), Some(new));
+        }
+    }
+
+    #[test]
+    fn a_group_is_told_from_a_person() {
+        assert_eq!(
+            group_in("adqn0s3fe9q0====@x/db5eb84117d06047c97c9a0191b5fffe").as_deref(),
+            Some("Support")
+        );
+        assert_eq!(group_in("adgmopbj@x/phone"), None);
+    }
+}

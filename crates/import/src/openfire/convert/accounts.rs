@@ -1,0 +1,305 @@
+//! Accounts: passwords, locks, profiles, private data and offline messages.
+
+use std::collections::HashMap;
+
+use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
+use text::{StaticText, Text, text};
+
+use super::{
+    Converter,
+    bookmarks::ServerBookmarks,
+    contacts::ContactTables,
+    messages::{Survey, log_id, now},
+    nodes::NodeTables,
+    passwords::{self, Passwords},
+    sources::Sources,
+    stored,
+};
+use crate::{
+    openfire::tables::{Index, Row},
+    records::{Category, Part, Record, RecordKind},
+};
+
+/// Tables whose names are accounts, if those are in a directory or another database.
+const WITH_NAMES: [&str; 9] = [
+    "ofpresence",
+    "ofroster",
+    "ofvcard",
+    "ofoffline",
+    "ofprivate",
+    "ofprivacylist",
+    "ofuserflag",
+    "ofuserprop",
+    "ofgroupuser",
+];
+/// Maximum length of a name, in bytes.
+pub(super) const NAME_BYTES_MAX: usize = 1000;
+
+/// What the accounts need of the server's settings.
+#[derive(Default)]
+pub(super) struct Needs {
+    /// Whether an account has only keys for SCRAM-SHA-1.
+    pub(super) has_only_keys: bool,
+    /// Number of contacts in the largest roster.
+    pub(super) contacts: usize,
+    /// Each administrator's [`Part::Password`], by localpart.
+    pub(super) administrator_passwords: HashMap<String, Part>,
+}
+
+struct AccountTables<'a> {
+    users: Index<'a>,
+    scram: Index<'a>,
+    flags: Index<'a>,
+    values: Index<'a>,
+    logouts: Index<'a>,
+    cards: Index<'a>,
+    offline: Index<'a>,
+    private: Index<'a>,
+    contacts: ContactTables<'a>,
+    nodes: NodeTables<'a>,
+    bookmarks: ServerBookmarks,
+    passwords: Passwords,
+}
+
+impl Converter<'_> {
+    pub(super) fn accounts(&mut self, survey: &Survey, sources: &Sources) -> Result<Needs, Text> {
+        let (data, mut needs) = (self.data, Needs::default());
+        self.find_users(survey)?;
+        data.progress.begin(StaticText("accounts"), self.users.len() as u64);
+        let mut tables = AccountTables {
+            users: Self::by_user(data, "ofuser")?,
+            scram: Self::by_user(data, "ofuserscram")?,
+            flags: Self::by_user(data, "ofuserflag")?,
+            values: Self::by_user(data, "ofuserprop")?,
+            logouts: Self::by_user(data, "ofpresence")?,
+            cards: Self::by_user(data, "ofvcard")?,
+            offline: Self::by_user(data, "ofoffline")?,
+            private: Self::by_user(data, "ofprivate")?,
+            contacts: ContactTables::new(data)?,
+            nodes: NodeTables::new(data)?,
+            bookmarks: self.server_bookmarks()?,
+            passwords: Passwords::new(data),
+        };
+        let named = self.named_administrators().into_iter();
+        let administrators: Vec<_> = named.filter_map(|name| data.addresses.user_or_name(name)).collect();
+        for name in self.users.clone() {
+            let record = self.account(&name, &mut tables, sources)?;
+            let contacts = record.parts.iter().filter(|part| matches!(part, Part::Contact { .. }));
+            needs.contacts = needs.contacts.max(contacts.count());
+            needs.has_only_keys |= record
+                .parts
+                .iter()
+                .any(|part| matches!(part, Part::Password { password: None, .. }));
+            if administrators.contains(&name)
+                && let Some(password) = record.parts.iter().find(|part| matches!(part, Part::Password { .. }))
+            {
+                needs.administrator_passwords.insert(name, password.clone());
+            }
+            self.add(record)?;
+            data.progress.advance(1);
+        }
+        for (index, category) in [
+            (&tables.flags, Category::Locks),
+            (&tables.values, Category::Values),
+            (&tables.cards, Category::Profiles),
+            (&tables.offline, Category::OfflineMessages),
+            (&tables.private, Category::PrivateXml),
+            (&tables.contacts.items, Category::Contacts),
+            (&tables.contacts.lists, Category::Blocked),
+        ] {
+            self.lose_rest(index, category, "username")?;
+        }
+        self.lose_other_nodes(&tables.nodes)?;
+        self.add_deleted(RecordKind::Account)?;
+        Ok(needs)
+    }
+
+    fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
+        let (tables, addresses) = (&self.data.tables, &self.data.addresses);
+        tables.each("ofuser", |row| {
+            match localpart(row.text("username")) {
+                Some(name) => drop(self.users.insert(name)),
+                None => self.lose(
+                    Category::Accounts,
+                    text!("its name is not valid"),
+                    row.place(row.text("username")),
+                ),
+            }
+            Ok(())
+        })?;
+        if self.has_only_own_users() {
+            return Ok(());
+        }
+        let columns = WITH_NAMES
+            .map(|table| (table, "username"))
+            .into_iter()
+            .chain([("ofpubsubnode", "serviceid")]);
+        for (table, column) in columns {
+            tables.each(table, |row| {
+                let name = Some(row.text(column)).filter(|name| column == "username" || name.contains('@'));
+                self.users.extend(name.and_then(|name| addresses.user_or_name(name)));
+                Ok(())
+            })?;
+        }
+        self.users.extend(
+            survey
+                .users
+                .iter()
+                .cloned()
+                .chain(self.administrators())
+                .collect::<Vec<_>>(),
+        );
+        Ok(())
+    }
+
+    fn account(&mut self, name: &str, tables: &mut AccountTables<'_>, sources: &Sources) -> Result<Record, Text> {
+        let jid = Jid::from_parts(Some(name), self.data.addresses.host(), None).map_err(Text::untranslated)?;
+        let rows = tables.users.take(name)?;
+        for other in rows.iter().skip(1) {
+            let why = text!("the name duplicates another one after normalisation");
+            self.lose(Category::Accounts, why, other.place(other.text("username")));
+        }
+        let (user, place) = (rows.first(), || name.to_owned());
+        let [full_name, email] = ["name", "email"].map(|column| {
+            let text = user.map_or("", |user| user.text(column));
+            self.text(text.trim(), NAME_BYTES_MAX, Category::Accounts, &place)
+        });
+        let scram = tables.scram.take(name)?;
+        let password = user
+            .filter(|_| passwords::are_used(self.data))
+            .map(|user| tables.passwords.of(user, &scram));
+        let source = sources.of_accounts().filter(|_| !matches!(password, Some(Ok(_))));
+        let mut parts = vec![Part::Account {
+            display_name: full_name.clone(),
+            source: source.map(str::to_owned),
+        }];
+        match password {
+            Some(Ok(password)) => parts.push(password),
+            _ if source.is_some() => {}
+            Some(Err(why)) => self.lose(Category::Passwords, why, place()),
+            None => self.lose(
+                Category::Passwords,
+                text!("Openfire checks this password in another system: add a source of accounts"),
+                place(),
+            ),
+        }
+        for flag in tables.flags.take(name)? {
+            parts.extend(self.lock(&flag, name));
+        }
+        // The others are choices in Openfire's console.
+        let values = tables
+            .values
+            .take(name)?
+            .into_iter()
+            .filter(|row| !row.text("name").starts_with("console."));
+        parts.extend(values.map(|row| Part::Value {
+            name: row.text("name").to_owned(),
+            value: row.text("propvalue").to_owned(),
+        }));
+        parts.extend(self.vcard(tables.cards.take(name)?.first(), name, [&full_name, &email]));
+        self.contacts(&jid, &mut tables.contacts, &mut parts)?;
+        for row in tables.offline.take(name)? {
+            parts.extend(self.offline_message(&row, &jid));
+        }
+        for row in tables.private.take(name)? {
+            let place = || row.place(&format!("{name}: {}", row.text("namespace")));
+            if let Some(element) = self.xml(row.text("privatedata"), "", Category::PrivateXml, &place) {
+                self.private_xml(&element, name, &mut parts);
+            }
+        }
+        self.nodes_of_account(&jid, &mut tables.nodes, &mut parts)?;
+        tables.bookmarks.add_to(name, &mut parts);
+        let logout = tables
+            .logouts
+            .take(name)?
+            .first()
+            .and_then(|row| row.time("offlinedate"));
+        let times = [user.and_then(|user| user.time("creationdate")), logout].map(|at| at.filter(|at| *at < now()));
+        Ok(Record {
+            times,
+            ..Record::new(RecordKind::Account, name, parts)
+        })
+    }
+
+    fn lock(&mut self, flag: &Row, name: &str) -> Option<Part> {
+        let until = flag.time("endtime");
+        if flag.text("name") != "lockout" || until.is_some_and(|until| until <= now()) {
+            return None;
+        }
+        if flag.time("starttime").is_some_and(|start| start > now()) {
+            let why = text!("the lock begins in the future: import again after it begins, or lock the account");
+            self.lose(Category::Locks, why, name.to_owned());
+            return None;
+        }
+        Some(Part::Lock { until })
+    }
+
+    /// Openfire keeps the name and the mail address beside the vCard. This server has them in it.
+    fn vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
+        let stored =
+            row.and_then(|row| self.xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.place(name)));
+        let is_stored = stored.is_some();
+        let mut card = Element {
+            nodes: stored.map(|card| card.nodes).unwrap_or_default(),
+            ..Element::new("vCard", ns::VCARD)
+        };
+        let new = |name: &str| Element::new(name, ns::VCARD);
+        if !full_name.is_empty() && card.find("FN", ns::VCARD).is_none() {
+            card = card.child(new("FN").text(full_name));
+        }
+        if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
+            card = card.child(new("EMAIL").child(new("INTERNET")).child(new("USERID").text(email)));
+        } else if !card.to_xml().contains(email) {
+            let why = text!("the mail address in the vCard is used, and the account's mail address is left out");
+            self.differ(Category::Profiles, why, format!("{name}: {email}"));
+        }
+        (is_stored || !card.nodes.is_empty()).then(|| Part::Vcard { xml: card.to_xml() })
+    }
+
+    /// Adds an element of private XML (XEP-0049).
+    pub(super) fn private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
+        if element.is("storage", ns::OLD_BOOKMARKS) {
+            return self.own_bookmarks(element, user, parts);
+        }
+        let (name, namespace) = (element.name.to_string(), element.ns.to_string());
+        parts.push(Part::Private {
+            name,
+            namespace,
+            xml: element.to_xml(),
+        });
+    }
+
+    fn offline_message(&mut self, row: &Row, account: &Jid) -> Option<Part> {
+        let place = || {
+            row.place(&format!(
+                "{}: {}",
+                account.local().unwrap_or_default(),
+                row.text("messageid")
+            ))
+        };
+        let message = self.stanza(row.text("stanza"), Category::OfflineMessages, &place);
+        let Some(mut message) = message.filter(|it| matches!(it.kind, Kind::Message(_))) else {
+            self.lose(
+                Category::OfflineMessages,
+                text!("it is not a well-formed message"),
+                place(),
+            );
+            return None;
+        };
+        // This server says when the message came. The sender must not do that in its name.
+        let is_ours = |child: &protocol::Child| child.attr("from").is_none_or(|from| from == account.domain());
+        message
+            .children
+            .retain(|child| !(child.is("delay", ns::DELAY) && is_ours(child)));
+        message.to.get_or_insert_with(|| account.clone());
+        let from = message.from.get_or_insert_with(|| account.to_domain()).to_string();
+        let at = row.time("creationdate").filter(|at| *at < now()).unwrap_or(0);
+        // The three IDs before it are for the copies of an archived message.
+        let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
+        Some(Part::Offline {
+            id,
+            from,
+            stanza: stored(&message),
+        })
+    }
+}

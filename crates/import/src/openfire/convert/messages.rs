@@ -1,0 +1,351 @@
+//! The history of rooms, and the archive of the Monitoring plugin.
+//!
+//! Messages are too many to remember each one. An import remembers a digest of each day instead, and skips the days that it
+//! knows. So messages that were deleted here do not come back.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use protocol::{Element, Jid, Kind, MessageType, Stanza, ns};
+use sha2::{Digest as _, Sha256};
+use storage::LogId;
+use text::{StaticText, Text, text};
+
+use super::{Converter, invalid_address, rooms, stored};
+use crate::{
+    openfire::{Data, tables::Row},
+    records::{Category, Message, MessageCopy, Record, RecordKind},
+};
+
+/// The tables, with the kind of their messages and their column of times.
+const TABLES: [(&str, Category, &str); 2] = [
+    ("ofmucconversationlog", Category::RoomMessages, "logtime"),
+    ("ofmessagearchive", Category::Messages, "sentdate"),
+];
+const DAY_MICROS: i64 = 86_400_000_000;
+/// Size from which a batch of messages is sent, in bytes. They are stored in one transaction.
+const BATCH_BYTES: usize = 4 << 20;
+/// Maximum size of a text that becomes a message.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// What a first pass over the messages finds.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// Number and digest of the messages of each day.
+    days: BTreeMap<(Category, i64), (u64, u64)>,
+    /// Localparts of those who have written or got a message.
+    pub(super) users: BTreeSet<String>,
+    /// Time and nickname of the last change of the subject, by `roomID`.
+    pub(super) subjects: HashMap<String, (i64, String)>,
+}
+
+impl Survey {
+    pub(super) fn has(&self, category: Category) -> bool {
+        self.days.keys().any(|(its, _)| *its == category)
+    }
+}
+
+/// Whether the Monitoring plugin has recorded all messages, and the compliance archive is to do so now.
+pub(super) fn is_compliance(data: &Data) -> bool {
+    !data.options.no_compliance && data.properties.is_true("conversation.messageArchiving")
+}
+
+impl Converter<'_> {
+    pub(super) fn survey_messages(&self) -> Result<Survey, Text> {
+        let (data, mut survey, has_all_users) = (self.data, Survey::default(), self.has_only_own_users());
+        data.progress.begin(
+            StaticText("counting messages"),
+            TABLES.iter().map(|it| data.tables.len(it.0)).sum(),
+        );
+        for (table, category, time) in TABLES {
+            data.tables.each(table, |row| {
+                data.progress.advance(1);
+                if is_empty_subject(&row) {
+                    return Ok(());
+                }
+                let at = row.time(time).unwrap_or(0);
+                let columns = [time, "messageid", "roomid", "sender", "fromjid", "tojid", "body"];
+                let digest = columns
+                    .iter()
+                    .fold(Sha256::new(), |hash, it| {
+                        hash.chain_update(row.text(it)).chain_update([0])
+                    })
+                    .finalize();
+                let (count, sum) = survey.days.entry((category, at / DAY_MICROS)).or_default();
+                (*count, *sum) = (
+                    *count + 1,
+                    sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|it| digest[it]))),
+                );
+                if row.get("subject").is_some() && row.filled("body").is_none() {
+                    let last = survey.subjects.entry(row.text("roomid").to_owned()).or_default();
+                    *last = std::mem::take(last).max((at, row.text("nickname").to_owned()));
+                }
+                let parties = ["fromjid", "tojid"]
+                    .into_iter()
+                    .filter_map(|it| row.filled(it))
+                    .filter(|it| !has_all_users && it.contains('@'));
+                survey
+                    .users
+                    .extend(parties.filter_map(|jid| data.addresses.user_or_name(jid)));
+                Ok(())
+            })?;
+        }
+        Ok(survey)
+    }
+
+    pub(super) fn messages(&mut self, mut survey: Survey) -> Result<(), Text> {
+        let (data, rooms, latest) = (self.data, rooms::by_id(self.data)?, now() + DAY_MICROS / 24);
+        let is_recorded = is_compliance(data);
+        let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
+        let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
+        survey.days.retain(|day, (count, digest)| {
+            let is_known = self.known.contains(&(RecordKind::Day, name(day, *digest)));
+            self.batch.unchanged.extend(is_known.then_some((day.0, *count)));
+            !is_known
+        });
+        for (table, category, time) in TABLES {
+            data.progress.begin(category.label(), data.tables.len(table));
+            // The last time, and the number of rows that have had it.
+            let mut same_time = (0, 0);
+            data.tables.each(table, |row| {
+                data.progress.advance(1);
+                let at = row.time(time).unwrap_or(0);
+                same_time = (at, if same_time.0 == at { same_time.1 + 1 } else { 0 });
+                if is_empty_subject(&row) || !survey.days.contains_key(&(category, at / DAY_MICROS)) {
+                    return Ok(());
+                }
+                let converted = match category {
+                    _ if at == 0 || at > latest => Err((text!("the timestamp is not valid"), row.place(table))),
+                    Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
+                    _ => self.archived_message(&row, is_recorded),
+                };
+                match converted {
+                    Ok((stanza, copies)) => {
+                        self.batch_bytes += stanza.len();
+                        let id = log_id(at, row.int("messageid").unwrap_or(same_time.1));
+                        self.batch.messages.push((category, Message { id, stanza, copies }));
+                    }
+                    Err((why, place)) => self.lose(category, why, place),
+                }
+                if self.batch_bytes >= BATCH_BYTES || self.batch.notes.len() >= 1000 {
+                    self.flush()
+                } else {
+                    Ok(())
+                }
+            })?;
+        }
+        let days = survey
+            .days
+            .iter()
+            .map(|(day, (_, digest))| (day.1, Record::new(RecordKind::Day, name(day, *digest), Vec::new())));
+        self.batch.days = days.collect();
+        Ok(())
+    }
+
+    fn room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> Converted {
+        let Some(room) = room else {
+            let why = text!("their room was temporary, or was destroyed");
+            return Err((why, format!("roomID {}", row.text("roomid"))));
+        };
+        let message = self.message_in(row, Category::RoomMessages, MessageType::Groupchat, &|| {
+            row.place(&room.name)
+        })?;
+        if message.kind == Kind::Message(MessageType::Chat) {
+            return Err((
+                text!("private messages must not appear in a room's history"),
+                row.place(&room.name),
+            ));
+        }
+        let sender = self
+            .data
+            .addresses
+            .jid(row.text("sender"))
+            .unwrap_or_else(|| room.jid.clone());
+        let message = as_room_sends_it(message, &room.jid, row.text("nickname"));
+        Ok((
+            stored(&message),
+            vec![copy(Some((RecordKind::Room, room.name.clone())), &sender, false)],
+        ))
+    }
+
+    /// One row is for both parties, and for the compliance archive if `is_recorded`.
+    fn archived_message(&mut self, row: &Row, is_recorded: bool) -> Converted {
+        let addresses = &self.data.addresses;
+        let place = || row.place(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
+        let [from, to] = [["fromjid", "fromjidresource"], ["tojid", "tojidresource"]].map(|[bare, resource]| {
+            let jid = addresses.jid(row.text(bare))?;
+            Some(
+                row.filled(resource)
+                    .and_then(|resource| jid.with_resource(resource).ok())
+                    .unwrap_or(jid),
+            )
+        });
+        let (from, to) = from.zip(to).ok_or_else(|| (invalid_address(), place()))?;
+        let is_in_room = addresses.is_in_room(&to);
+        let private_for = row.filled("ispmforjid").and_then(|jid| addresses.jid(jid));
+        let kind = if is_in_room && private_for.is_none() {
+            MessageType::Groupchat
+        } else {
+            MessageType::Chat
+        };
+        let mut message = self.message_in(row, Category::Messages, kind, &place)?;
+        message
+            .children
+            .retain(|child| !child.is_in(ns::STANZA_IDS) || child.name() != "stanza-id");
+        let account = |jid: &Jid| {
+            addresses
+                .user(jid)
+                .map(|user| Some((RecordKind::Account, user.to_owned())))
+        };
+        let mut copies = Vec::new();
+        if is_in_room {
+            // The resource in the row is the sender's nickname.
+            let (room, occupant) = (
+                to.to_bare(),
+                message.to.take().filter(|it| it.bare_str() == to.bare_str()),
+            );
+            message
+                .children
+                .retain(|child| !child.is_in(ns::ADDRESSES) && !child.is_in(ns::OCCUPANT_ID));
+            if message.kind == Kind::Message(MessageType::Groupchat) && private_for.is_none() {
+                if !is_recorded {
+                    let why = text!(
+                        "this is the Monitoring plugin's copy of a room message, which only a compliance archive \
+                         needs"
+                    );
+                    return Err((why, room.to_string()));
+                }
+                return Ok((
+                    stored(&message.from(from.clone()).to(room)),
+                    vec![copy(None, &from, false)],
+                ));
+            }
+            if !message.has("x", ns::MUC_USER) {
+                message = message.child(&Element::new("x", ns::MUC_USER));
+            }
+            if let Some((owner, recipient)) = private_for.and_then(|it| account(&it).zip(Some(it))) {
+                let stanza = Some(stored(&message.clone().from(to.clone()).to(recipient)));
+                copies.push(MessageCopy {
+                    stanza,
+                    ..copy(owner, &to, false)
+                });
+            }
+            message = message.from(from.clone()).to(occupant.unwrap_or(room));
+        } else {
+            // Old versions of the plugin have the resources only in the stanza.
+            message.from = message
+                .from
+                .filter(|it| it.bare_str() == from.bare_str())
+                .or(Some(from.clone()));
+            message.to = message
+                .to
+                .filter(|it| it.bare_str() == to.bare_str())
+                .or(Some(to.clone()));
+            let peer = message.from.as_ref().unwrap_or(&from);
+            copies.extend(account(&to).map(|owner| copy(owner, peer, false)));
+        }
+        if from.bare_str() != to.bare_str() {
+            copies.extend(account(&from).map(|owner| copy(owner, message.to.as_ref().unwrap_or(&to), true)));
+        }
+        copies.extend(is_recorded.then(|| copy(None, &from, false)));
+        match copies.is_empty() {
+            true => Err((
+                text!(
+                    "neither party is an account on this host; if they use another of its domains, import with \
+                     --alias"
+                ),
+                place(),
+            )),
+            false => Ok((stored(&message), copies)),
+        }
+    }
+
+    /// The message of a row. Old rows have only its text.
+    fn message_in(
+        &mut self,
+        row: &Row,
+        category: Category,
+        kind: MessageType,
+        place: &dyn Fn() -> String,
+    ) -> Result<Stanza, (Text, String)> {
+        let whole = row.filled("stanza").map(|xml| self.stanza(xml, category, place));
+        if let Some(message) = whole.clone().flatten().filter(|it| matches!(it.kind, Kind::Message(_))) {
+            return Ok(message);
+        }
+        let mut message = Stanza::message(kind);
+        for (column, text) in ["subject", "body"]
+            .into_iter()
+            .filter_map(|column| Some((column, row.filled(column)?)))
+        {
+            let text = self.text(text, BODY_BYTES_MAX, category, place);
+            message = message.child(&Element::new(column, ns::CLIENT).text(text));
+        }
+        if message.children.is_empty() {
+            return Err((text!("it has neither a text nor a well-formed stanza"), place()));
+        } else if whole.is_some() {
+            self.differ(
+                category,
+                text!("the stanza is not well-formed, so only the text is imported"),
+                place(),
+            );
+        }
+        Ok(message)
+    }
+}
+
+/// The stanza of a message and its places, or the reason why it is left out and its place in Openfire.
+type Converted = Result<(String, Vec<MessageCopy>), (Text, String)>;
+
+fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
+    MessageCopy {
+        owner,
+        number: 0,
+        peer: peer.to_string(),
+        is_sent,
+        stanza: None,
+    }
+}
+
+/// Openfire logs an empty subject for each new room. It is no message of anybody.
+fn is_empty_subject(row: &Row) -> bool {
+    row.get("subject") == Some("") && row.filled("body").is_none()
+}
+
+/// A message as the history of a room has it here. Openfire's IDs mean nothing to this server, and the sender's real address
+/// must not be shown to everybody.
+pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> Stanza {
+    let added = [
+        ns::OCCUPANT_ID,
+        ns::ADDRESSES,
+        ns::DELAY,
+        ns::MUC_USER,
+        "jabber:x:delay",
+    ];
+    message
+        .children
+        .retain(|child| !added.contains(&child.ns()) && !child.is("stanza-id", ns::STANZA_IDS));
+    let from = room.with_resource(nick).unwrap_or_else(|_| room.clone());
+    Stanza {
+        kind: Kind::Message(MessageType::Groupchat),
+        to: None,
+        ..message.from(from)
+    }
+}
+
+/// The first of four IDs for a message. Those of one millisecond keep their order by `number`.
+pub(super) fn log_id(at: i64, number: i64) -> i64 {
+    LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
+}
+
+/// The day of the message with this ID, counted from 1970.
+pub(crate) fn day_of(id: i64) -> i64 {
+    LogId::from_raw(id).timestamp() / DAY_MICROS
+}
+
+/// The time in microseconds since 1970.
+pub(super) fn now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+}

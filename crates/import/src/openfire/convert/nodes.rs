@@ -1,0 +1,336 @@
+//! Nodes of accounts (PEP) and of the publish-subscribe service. From Openfire 4.3 on, private XML is in nodes, too.
+
+use protocol::{
+    Element, Jid, ns,
+    xep::{
+        data_forms::{Field, FieldKind, Form, FormKind},
+        pubsub::{AccessModel, Limit, NodeConfig, NodeKind, Unknown, known_nodes},
+    },
+};
+use text::{StaticText, Text, text};
+
+use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address};
+use crate::{
+    openfire::{
+        Data,
+        tables::{Index, Row},
+    },
+    records::{Category, Part, Record, RecordKind},
+};
+
+/// Fields of the configuration (XEP-0060 §16.4.4), with their columns.
+const FIELDS: [(&str, &str); 13] = [
+    ("title", "name"),
+    ("description", "description"),
+    ("type", "payloadtype"),
+    ("access_model", "accessmodel"),
+    ("publish_model", "publishermodel"),
+    ("subscribe", "subscriptionenabled"),
+    ("deliver_payloads", "deliverpayloads"),
+    ("notify_config", "notifyconfigchanges"),
+    ("notify_delete", "notifydelete"),
+    ("notify_retract", "notifyretract"),
+    ("itemreply", "replypolicy"),
+    ("children_association_policy", "associationpolicy"),
+    ("persist_items", "persistitems"),
+];
+
+/// The nodes by their owners, and their rows by owner and node. The owner is a localpart, or empty for the service.
+pub(super) struct NodeTables<'a> {
+    nodes: Index<'a>,
+    items: Index<'a>,
+    affiliations: Index<'a>,
+    subscriptions: Index<'a>,
+    groups: Index<'a>,
+    contacts: Index<'a>,
+}
+
+impl<'a> NodeTables<'a> {
+    pub(super) fn new(data: &'a Data) -> Result<Self, Text> {
+        let owner = |row: &Row| match row.text("serviceid") {
+            _ if !is_of_account(row) => String::new(),
+            // No localpart has an `@`, so nobody takes the nodes of an account at another domain.
+            account => data
+                .addresses
+                .user_or_name(account)
+                .unwrap_or_else(|| account.to_owned()),
+        };
+        let by_node = |table| {
+            data.tables
+                .index(table, |row| format!("{}\n{}", owner(row), row.text("nodeid")))
+        };
+        Ok(Self {
+            nodes: data.tables.index("ofpubsubnode", owner)?,
+            items: by_node("ofpubsubitem")?,
+            affiliations: by_node("ofpubsubaffiliation")?,
+            subscriptions: by_node("ofpubsubsubscription")?,
+            groups: by_node("ofpubsubnodegroups")?,
+            contacts: by_node("ofpubsubnodejids")?,
+        })
+    }
+}
+
+impl Converter<'_> {
+    pub(super) fn nodes_of_account(
+        &mut self,
+        account: &Jid,
+        tables: &mut NodeTables<'_>,
+        parts: &mut Vec<Part>,
+    ) -> Result<(), Text> {
+        let user = account.local().unwrap_or_default();
+        // Openfire gives each account a collection. This server has none there.
+        for row in tables.nodes.take(user)?.iter().filter(|row| row.flag("leaf")) {
+            let (name, key) = (row.text("nodeid"), format!("{user}\n{}", row.text("nodeid")));
+            let mut config = self.node_config(row, known_nodes::config(name), &key, tables)?;
+            // Before 4.7, Openfire kept the last item of such a node in spite of this setting.
+            if !config.persists_items {
+                (config.persists_items, config.max_items) = (true, Limit::Count(1));
+            }
+            if known_nodes::is_private(name) {
+                config.access = AccessModel::Whitelist;
+            }
+            let is_bookmarks = matches!(name, ns::BOOKMARKS | ns::OLD_BOOKMARKS);
+            let items = self.items(&key, if is_bookmarks { Limit::Max } else { config.max_items }, tables)?;
+            for (id, _, payload) in &items {
+                let is_private_xml = id == "current" && config.access == AccessModel::Whitelist;
+                match payload {
+                    Some(payload) if name == ns::BOOKMARKS => self.bookmark_item(id, payload, user, parts),
+                    Some(payload) if is_bookmarks || is_private_xml && payload.ns == name => {
+                        self.private_xml(payload, user, parts);
+                    }
+                    _ => {}
+                }
+            }
+            if !is_bookmarks {
+                let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::of_account()));
+                parts.push(Part::Node {
+                    node,
+                    creator: account.to_string(),
+                    config,
+                    collection: None,
+                });
+                self.content(name, (&key, account), items, tables, parts)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the nodes of accounts that do not exist, and items without a node.
+    pub(super) fn lose_other_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
+        let nodes = tables.nodes.rest().map(|row| (Category::Nodes, row));
+        for (category, row) in nodes.chain(tables.items.rest().map(|row| (Category::Items, row))) {
+            let row = row?;
+            if is_of_account(&row) && (category == Category::Items || row.flag("leaf")) {
+                let place = format!("{}: {}", row.text("serviceid"), row.text("nodeid"));
+                self.lose(category, super::no_owner(), place);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn service_nodes(&mut self) -> Result<(), Text> {
+        let mut tables = NodeTables::new(self.data)?;
+        let mut rows = tables.nodes.take("")?;
+        // The root collection has no name.
+        rows.retain(|row| !row.text("nodeid").trim().is_empty());
+        self.data
+            .progress
+            .begin(StaticText("PEP and pubsub nodes"), rows.len() as u64);
+        let parents: std::collections::HashMap<_, _> = rows
+            .iter()
+            .map(|row| (row.text("nodeid").to_owned(), row.text("parent").to_owned()))
+            .collect();
+        let depth = |row: &Row| {
+            std::iter::successors(parents.get(row.text("nodeid")), |it| parents.get(*it))
+                .take(100)
+                .count()
+        };
+        rows.sort_by_cached_key(depth);
+        let host = Jid::from_parts(None, self.data.addresses.host(), None).map_err(Text::untranslated)?;
+        for row in &rows {
+            let (name, key) = (row.text("nodeid"), format!("\n{}", row.text("nodeid")));
+            let mut config = self.node_config(row, NodeConfig::of_service(), &key, &mut tables)?;
+            let collection = row
+                .filled("parent")
+                .filter(|parent| parents.contains_key(*parent))
+                .map(str::to_owned);
+            config.collection = collection.clone().unwrap_or_default();
+            if !row.flag("leaf") {
+                config.kind = NodeKind::Collection;
+            }
+            let creator = self
+                .data
+                .addresses
+                .jid(row.text("creator"))
+                .map_or_else(|| host.clone(), |it| it.to_bare());
+            let items = self.items(&key, config.max_items, &mut tables)?;
+            let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::of_service()));
+            let mut parts = vec![Part::Node {
+                node,
+                creator: creator.to_string(),
+                config,
+                collection,
+            }];
+            self.content(name, (&key, &host), items, &mut tables, &mut parts)?;
+            self.add(Record::new(RecordKind::Node, name, parts))?;
+            self.data.progress.advance(1);
+        }
+        for row in tables.items.rest() {
+            if let Some(row) = Some(row?).filter(|row| !is_of_account(row)) {
+                self.lose(Category::Items, super::no_owner(), row.text("nodeid").to_owned());
+            }
+        }
+        self.add_deleted(RecordKind::Node)
+    }
+
+    fn node_config(
+        &mut self,
+        row: &Row,
+        mut config: NodeConfig,
+        key: &str,
+        tables: &mut NodeTables<'_>,
+    ) -> Result<NodeConfig, Text> {
+        let place = || row.place(key.replace('\n', ": ").trim_start_matches(": "));
+        // An unknown access model must not show items to others.
+        config.access = AccessModel::Whitelist;
+        for (field, column) in FIELDS {
+            let Some(value) = row.filled(column) else { continue };
+            let value = self.text(value.trim(), NAME_BYTES_MAX, Category::Nodes, &place);
+            let form = Form::new(FormKind::Submit)
+                .field(Field::new(&format!("pubsub#{field}"), FieldKind::TextSingle).value(value));
+            if config.apply(&form, Unknown::Ignored).is_err() {
+                self.differ(
+                    Category::Nodes,
+                    text!("its setting {field} has another value here"),
+                    place(),
+                );
+            }
+        }
+        let max_items = row
+            .int("maxitems")
+            .and_then(|max| u32::try_from(max).ok())
+            .filter(|max| *max > 0);
+        config.max_items = max_items.map_or(Limit::Max, Limit::Count);
+        if row.int("senditemsubscribe") == Some(0) {
+            config.last_item = protocol::xep::pubsub::LastItem::Never;
+        }
+        config.roster_groups = tables
+            .groups
+            .take(key)?
+            .iter()
+            .map(|it| it.text("rostergroup").to_owned())
+            .collect();
+        let contacts = tables
+            .contacts
+            .take(key)?
+            .into_iter()
+            .filter(|it| it.text("associationtype") == "contacts");
+        config.contacts = contacts
+            .filter_map(|it| Some(self.data.addresses.jid(it.text("jid"))?.to_string()))
+            .collect();
+        Ok(config)
+    }
+
+    /// Reads the newest items of a node, the oldest first: ID, publisher and payload.
+    fn items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
+        let (mut rows, mut items) = (tables.items.take(key)?, Vec::new());
+        rows.sort_by_key(|row| row.int("creationdate"));
+        let surplus = rows.len().saturating_sub(max.within(u32::MAX) as usize);
+        for (index, row) in rows.iter().enumerate() {
+            let place =
+                || row.place(format!("{}: {}", key.replace('\n', ": "), row.text("id")).trim_start_matches(": "));
+            let large = self
+                .data
+                .tables
+                .lobs
+                .as_ref()
+                .zip(row.int("payload"))
+                .map(|(lobs, number)| lobs.get(number));
+            let large = large.transpose()?.flatten();
+            let payload = match large.as_deref().or(row.filled("payload")) {
+                _ if index < surplus => {
+                    self.lose(Category::Items, text!("its node keeps only newer items"), place());
+                    continue;
+                }
+                None => None,
+                Some(xml) => match self.xml(xml, "", Category::Items, &place) {
+                    None => continue,
+                    payload => payload,
+                },
+            };
+            items.push((
+                row.text("id").to_owned(),
+                self.data.addresses.jid(row.text("jid")),
+                payload,
+            ));
+        }
+        Ok(items)
+    }
+
+    /// Adds the items, affiliations and subscriptions of a node. `owner` is its account, or the host.
+    fn content(
+        &mut self,
+        node: &str,
+        (key, owner): (&str, &Jid),
+        items: Vec<Item>,
+        tables: &mut NodeTables<'_>,
+        parts: &mut Vec<Part>,
+    ) -> Result<(), Text> {
+        parts.extend(items.into_iter().map(|(id, publisher, payload)| Part::Item {
+            node: node.to_owned(),
+            id,
+            publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
+            payload: payload.as_ref().map(Element::to_xml).unwrap_or_default(),
+        }));
+        let affiliations = tables
+            .affiliations
+            .take(key)?
+            .into_iter()
+            .map(|row| (Category::NodeAffiliations, row));
+        let subscriptions = tables
+            .subscriptions
+            .take(key)?
+            .into_iter()
+            .map(|row| (Category::Subscriptions, row));
+        for (category, row) in affiliations.chain(subscriptions) {
+            let place = || row.place(&format!("{node}: {}", row.text("jid")));
+            let (node, value) = (
+                node.to_owned(),
+                row.filled("affiliation").unwrap_or(row.text("state")).to_owned(),
+            );
+            match self.data.addresses.jid(row.text("jid")) {
+                // Openfire notes each subscriber with `none`. An account owns its nodes in any case.
+                Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}
+                Some(jid) if self.is_missing_user(&jid) => {
+                    self.lose(category, text!("Openfire has no such account"), place());
+                }
+                Some(jid) if category == Category::NodeAffiliations => {
+                    parts.push(Part::NodeAffiliation {
+                        node,
+                        jid: jid.bare_str().to_owned(),
+                        affiliation: value,
+                    });
+                }
+                Some(jid) if value == "unconfigured" => parts.push(Part::Subscription {
+                    node,
+                    jid: jid.to_string(),
+                    state: "pending".to_owned(),
+                }),
+                Some(jid) => parts.push(Part::Subscription {
+                    node,
+                    jid: jid.to_string(),
+                    state: value,
+                }),
+                None => self.lose(category, invalid_address(), place()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// ID, publisher and payload of an item.
+type Item = (String, Option<Jid>, Option<Element>);
+
+fn is_of_account(row: &Row) -> bool {
+    row.text("serviceid").contains('@')
+}

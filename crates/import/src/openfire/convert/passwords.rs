@@ -1,0 +1,126 @@
+//! Passwords. A row of `ofUser` has any mix of a plain one, an encrypted one, and keys for SCRAM-SHA-1.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use protocol::sasl::scram::{DerivedKeys, Hash};
+use text::{Text, text};
+
+use crate::{
+    openfire::{Data, security::Ciphers, tables::Row},
+    records::Part,
+    xep0227::Keys,
+};
+
+/// Encrypted properties that the import needs.
+const NEEDED: [&str; 4] = ["ldap.", "jdbc", "mail.smtp.", "plugin.restapi."];
+
+/// Reads the passwords of accounts.
+pub(super) struct Passwords(Option<Ciphers>);
+
+impl Passwords {
+    pub(super) fn new(data: &Data) -> Self {
+        Self(data.properties.get("passwordKey").map(|key| data.security.ciphers(key)))
+    }
+
+    /// The password of a row, or else its keys. `scram` are its rows in `ofUserScram`, from schema 40 on.
+    ///
+    /// # Errors
+    /// The reason why the account has neither.
+    pub(super) fn of(&self, user: &Row, scram: &[Row]) -> Result<Part, Text> {
+        let keys = keys_in(
+            scram
+                .iter()
+                .find(|row| row.text("mechanism") == "SCRAM-SHA-1")
+                .unwrap_or(user),
+        );
+        let encrypted = user.filled("encryptedpassword");
+        let password = match encrypted {
+            Some(value) => self
+                .decrypt(value)
+                .find(|password| keys.as_ref().is_none_or(|keys| fits(keys, password))),
+            None => user.get("plainpassword").map(str::to_owned),
+        };
+        let stamp = match (encrypted, &password, &keys) {
+            (Some(value), Some(_), _) => value.as_bytes().to_vec(),
+            (_, Some(plain), _) => stored_key(plain, user.text("username").as_bytes(), 4096),
+            (_, None, Some(keys)) => keys.salt.as_bytes().to_vec(),
+            (Some(_), None, None) => {
+                return Err(text!(
+                    "the password cannot be decrypted: send the user a password reset link"
+                ));
+            }
+            (None, None, None) => {
+                return Err(text!(
+                    "Openfire has no password for this account: send the user a password reset link"
+                ));
+            }
+        };
+        match password {
+            Some(password) if password.is_empty() => {
+                Err(text!("the password is empty: send the user a password reset link"))
+            }
+            Some(_) => Ok(Part::Password {
+                password,
+                keys: None,
+                stamp,
+            }),
+            None => Ok(Part::Password { password, keys, stamp }),
+        }
+    }
+
+    fn decrypt(&self, value: &str) -> impl Iterator<Item = String> {
+        self.0.iter().flat_map(move |ciphers| ciphers.decrypt(value))
+    }
+}
+
+/// Whether the passwords in `ofUser` count. Otherwise they are from before Openfire got another provider.
+pub(super) fn are_used(data: &Data) -> bool {
+    data.options.stored_passwords || data.properties.is_own("auth")
+}
+
+/// Checks that the keys fit, before anything is imported.
+pub(crate) fn check_keys(data: &Data) -> Result<(), Text> {
+    if data.options.without_key {
+        return Ok(());
+    }
+    let mut needed = data.properties.undecryptable.iter();
+    if let Some(name) = needed.find(|name| NEEDED.iter().any(|start| name.starts_with(start))) {
+        return Err(data.security.wrong_key(Text::untranslated(name)));
+    }
+    let passwords = Passwords::new(data);
+    let (mut encrypted, mut decrypted, mut lost) = (0, 0, 0);
+    data.tables.each("ofuser", |user| {
+        if let Some(value) = user.filled("encryptedpassword").filter(|_| are_used(data)) {
+            encrypted += 1;
+            decrypted += u64::from(passwords.decrypt(value).next().is_some());
+            lost += u64::from(keys_in(&user).is_none() && data.tables.len("ofuserscram") == 0);
+        }
+        Ok(())
+    })?;
+    // Without the file, the keys for SCRAM may do. A wrong key decrypts one value in thousands by chance.
+    match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.is_known()) {
+        true => Err(data.security.wrong_key(text!("the passwords"))),
+        false => Ok(()),
+    }
+}
+
+fn keys_in(row: &Row) -> Option<Keys> {
+    let keys = Keys {
+        salt: row.filled("salt")?.trim().to_owned(),
+        iterations: u32::try_from(row.int("iterations")?).ok()?,
+        stored_key: row.filled("storedkey")?.trim().to_owned(),
+        server_key: row.filled("serverkey")?.trim().to_owned(),
+    };
+    keys.read(20).is_ok().then_some(keys)
+}
+
+/// Whether keys are those of a password. Openfire derives them without SASLprep.
+fn fits(keys: &Keys, password: &str) -> bool {
+    let salt = STANDARD.decode(&keys.salt).unwrap_or_default();
+    STANDARD.encode(stored_key(password, &salt, keys.iterations)) == keys.stored_key
+}
+
+fn stored_key(password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+    DerivedKeys::from_password(Hash::Sha1, password, salt, iterations)
+        .stored_key
+        .to_vec()
+}

@@ -1,0 +1,312 @@
+//! Chat rooms with their settings, subjects and affiliations. `messages` has their history.
+
+use std::collections::{BTreeMap, HashMap};
+
+use protocol::{
+    Element, Jid, MessageType, Stanza,
+    jid::escaping::localpart,
+    ns,
+    xep::{
+        data_forms::{Field, FieldKind, Form, FormKind},
+        stanza_id::StanzaId,
+    },
+};
+use storage::{LogId, RoomConfig};
+use text::{StaticText, Text, text};
+
+use super::{
+    Converter,
+    accounts::NAME_BYTES_MAX,
+    invalid_address,
+    messages::{Survey, as_room_sends_it, log_id, now},
+    stored, value_in,
+};
+use crate::{
+    openfire::{Data, addresses::group_in, tables::Row},
+    records::{Category, Part, Record, RecordKind},
+};
+
+/// Fields of the configuration that are flags, with their columns.
+const FLAGS: [(&str, &str); 7] = [
+    ("muc#roomconfig_moderatedroom", "moderated"),
+    ("muc#roomconfig_allowinvites", "caninvite"),
+    ("muc#roomconfig_changesubject", "canchangesubject"),
+    (RoomConfig::ARCHIVE_KEY, "logenabled"),
+    ("x-muc#roomconfig_reservednick", "usereservednick"),
+    ("x-muc#roomconfig_canchangenick", "canchangenick"),
+    ("x-muc#roomconfig_registration", "canregister"),
+];
+/// Old messages for somebody who enters: Openfire's default, and the most that a room can have here.
+const HISTORY: (u32, u32) = (25, 200);
+/// Maximum size of a subject, in bytes.
+const SUBJECT_BYTES_MAX: usize = 15_000;
+
+/// A room that has a valid address.
+pub(super) struct Room {
+    /// Name of its record.
+    pub(super) name: String,
+    pub(super) jid: Jid,
+}
+
+/// The rooms by `roomID`.
+pub(super) fn by_id(data: &Data) -> Result<HashMap<String, Room>, Text> {
+    let services = data.tables.all("ofmucservice")?;
+    let mut rooms = HashMap::new();
+    data.tables.each("ofmucroom", |row| {
+        let service = services
+            .iter()
+            .find(|service| service.text("serviceid") == row.text("serviceid"));
+        let subdomain = service.map(|service| service.text("subdomain").to_lowercase());
+        let room = subdomain
+            .zip(localpart(row.text("name")))
+            .and_then(|(subdomain, local)| {
+                let jid =
+                    Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.addresses.host()), None).ok()?;
+                Some(Room {
+                    name: format!("{local}@{subdomain}"),
+                    jid,
+                })
+            });
+        rooms.extend(room.map(|room| (row.text("roomid").to_owned(), room)));
+        Ok(())
+    })?;
+    Ok(rooms)
+}
+
+impl Converter<'_> {
+    pub(super) fn rooms(&mut self, survey: &Survey) -> Result<(), Text> {
+        let (data, mut rooms) = (self.data, by_id(self.data)?);
+        data.progress
+            .begin(StaticText("chat rooms"), data.tables.len("ofmucroom"));
+        let by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
+        let (mut affiliated, mut members) = (by("ofmucaffiliation", "roomid")?, by("ofmucmember", "roomid")?);
+        let (mut services, mut names) = (by("ofmucserviceprop", "serviceid")?, std::collections::HashSet::new());
+        data.tables.each("ofmucroom", |row| {
+            let id = row.text("roomid");
+            data.progress.advance(1);
+            let Some(room) = rooms.remove(id).filter(|room| names.insert(room.name.clone())) else {
+                let why = text!("its name is not valid or is there twice, or its service does not exist");
+                self.lose(Category::Rooms, why, row.place(row.text("name")));
+                return Ok(());
+            };
+            let mut parts = vec![self.room(&row, &room, &services.take(row.text("serviceid"))?)];
+            parts.extend(self.subject(&row, &room, survey.subjects.get(id)));
+            self.affiliations(
+                &room,
+                affiliated.take(id)?.into_iter().chain(members.take(id)?),
+                &mut parts,
+            );
+            self.add(Record::new(RecordKind::Room, room.name, parts))
+        })?;
+        self.lose_rest(&affiliated, Category::Affiliations, "jid")?;
+        self.lose_rest(&members, Category::Affiliations, "jid")?;
+        for row in data.tables.all("ofmucroomretiree")? {
+            let why = text!("it was destroyed, and its address is not reserved here");
+            self.lose(Category::Rooms, why, row.place(row.text("name")));
+        }
+        self.add_deleted(RecordKind::Room)
+    }
+
+    /// `service` has the properties of its service.
+    fn room(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
+        let place = || room.name.clone();
+        let [title, description, password] = ["naturalname", "description", "roompassword"]
+            .map(|column| self.text(row.text(column), NAME_BYTES_MAX, Category::Rooms, &place));
+        // A room here is locked only while it is being created.
+        let is_locked = row.time("lockeddate").is_some();
+        if is_locked {
+            self.differ(
+                Category::Rooms,
+                text!("the room was locked, so it is hidden and members-only here"),
+                place(),
+            );
+        }
+        if row.flag("fmucenabled")
+            && (row.filled("fmucoutboundnode").is_some() || row.filled("fmucinboundnodes").is_some())
+        {
+            self.differ(
+                Category::Rooms,
+                text!("the room is no longer linked to rooms on other servers (XEP-0289)"),
+                place(),
+            );
+        }
+        let is_public = row.flag("publicroom") && !is_locked;
+        // Rooms from the REST plugin have 0, by mistake.
+        let shown = row.int("rolestobroadcast").filter(|roles| *roles > 0).unwrap_or(7);
+        let roles = [(4, "moderator"), (2, "participant"), (1, "visitor")]
+            .into_iter()
+            .filter(|(bit, _)| shown & bit != 0);
+        let private = ["anyone", "participants", "moderators", "none"]
+            .get(usize::try_from(row.int("allowpm").unwrap_or(0)).unwrap_or(0));
+        let history = match value_in(service, "history.type") {
+            Some("none") => 0,
+            Some("all") => HISTORY.1,
+            _ => value_in(service, "history.maxNumber")
+                .and_then(|max| max.parse().ok())
+                .unwrap_or(HISTORY.0),
+        };
+        let values = [
+            ("muc#roomconfig_roomname", title.clone()),
+            ("muc#roomconfig_roomdesc", description),
+            ("muc#roomconfig_persistentroom", true.to_string()),
+            ("muc#roomconfig_publicroom", is_public.to_string()),
+            (
+                "muc#roomconfig_membersonly",
+                (row.flag("membersonly") || is_locked).to_string(),
+            ),
+            (
+                "muc#roomconfig_passwordprotectedroom",
+                (!password.is_empty()).to_string(),
+            ),
+            ("muc#roomconfig_roomsecret", password),
+            (
+                "muc#roomconfig_maxusers",
+                row.int("maxusers").unwrap_or(0).max(0).to_string(),
+            ),
+            (
+                "muc#roomconfig_whois",
+                if row.flag("candiscoverjid") {
+                    "anyone"
+                } else {
+                    "moderators"
+                }
+                .to_owned(),
+            ),
+            ("muc#roomconfig_allowpm", private.copied().unwrap_or("none").to_owned()),
+            ("muc#maxhistoryfetch", history.min(HISTORY.1).to_string()),
+        ];
+        let values = values
+            .into_iter()
+            .chain(FLAGS.map(|(field, column)| (field, row.flag(column).to_string())));
+        let fields = values.map(|(name, value)| Field::new(name, FieldKind::TextSingle).value(value));
+        let roles = Field::new("muc#roomconfig_presencebroadcast", FieldKind::ListMulti)
+            .values_from(roles.map(|(_, role)| role));
+        let form = fields.fold(Form::new(FormKind::Submit).field(roles), Form::field);
+        Part::Room {
+            title,
+            is_public,
+            form: form.to_element().to_xml(),
+        }
+    }
+
+    /// `last` has the time and the author of the last subject in the room's history.
+    fn subject(&mut self, row: &Row, room: &Room, last: Option<&(i64, String)>) -> Option<Part> {
+        let (text, place) = (row.filled("subject")?, || room.name.clone());
+        // From schema 38 on, it may be a whole message.
+        let message = (self.data.schema >= 38 && text.starts_with("<message"))
+            .then(|| self.stanza(text, Category::Subjects, &place));
+        let message = message
+            .flatten()
+            .filter(|it| it.has("subject", ns::CLIENT))
+            .unwrap_or_else(|| {
+                let subject = self.text(text, SUBJECT_BYTES_MAX, Category::Subjects, &place);
+                Stanza::message(MessageType::Groupchat).child(&Element::new("subject", ns::CLIENT).text(subject))
+            });
+        let nick = message
+            .from
+            .as_ref()
+            .and_then(Jid::resource)
+            .or(last.map(|(_, nick)| nick.as_str()))
+            .map(str::to_owned);
+        // The room takes the newer one of this and the last subject in its history.
+        let at = last
+            .map(|(at, _)| *at)
+            .or(row.time("modificationdate"))
+            .or(row.time("creationdate"))
+            .filter(|at| *at < now())
+            .unwrap_or(0);
+        let id = StanzaId {
+            id: LogId::from_raw(log_id(at, -1) + 3).to_string(),
+            by: room.jid.clone(),
+        };
+        let message = as_room_sends_it(message, &room.jid, nick.as_deref().unwrap_or_default());
+        Some(Part::Subject {
+            stanza: stored(&message.child(&id.to_element())),
+        })
+    }
+
+    /// Adds the rows of `ofMucAffiliation` and `ofMucMember`. Of several for one address, the first one counts.
+    fn affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
+        let (mut people, mut has_owner) = (BTreeMap::<String, (&str, Option<String>)>::new(), false);
+        for row in rows {
+            let place = || row.place(&format!("{}: {}", room.name, row.text("jid")));
+            let affiliation = match row.int("affiliation") {
+                Some(10) => "owner",
+                Some(20) => "admin",
+                Some(40) => "outcast",
+                _ => "member",
+            };
+            let jids = match (group_in(row.text("jid")), self.data.addresses.jid(row.text("jid"))) {
+                (Some(group), _) if affiliation == "outcast" => self.banned_members(&group, room),
+                (Some(group), _) => {
+                    has_owner |= affiliation == "owner";
+                    parts.push(Part::RoomGroup {
+                        group: group.trim().to_owned(),
+                        affiliation: affiliation.to_owned(),
+                    });
+                    continue;
+                }
+                (_, Some(jid)) if affiliation == "outcast" || !self.is_missing_user(&jid) => vec![jid],
+                (_, jid) => {
+                    let why = jid.map_or_else(invalid_address, |_| text!("Openfire has no such account"));
+                    self.lose(Category::Affiliations, why, place());
+                    continue;
+                }
+            };
+            for jid in jids {
+                has_owner |= affiliation == "owner" && self.data.addresses.user(&jid).is_some();
+                let nick = row
+                    .filled("nickname")
+                    .and_then(|nick| Some(room.jid.with_resource(nick).ok()?.resource()?.to_owned()));
+                let known = people.entry(jid.bare_str().to_owned()).or_insert((affiliation, None));
+                known.1 = known.1.take().or(nick);
+            }
+        }
+        if !has_owner {
+            let why = text!(
+                "no account on this host owns the room: assign an owner in the console. If its owners use another \
+                 domain of this server, import with --alias"
+            );
+            self.differ(Category::Rooms, why, room.name.clone());
+        }
+        let people = people.into_iter();
+        parts.extend(people.map(|(jid, (affiliation, nick))| Part::Affiliation {
+            jid,
+            affiliation: affiliation.to_owned(),
+            nick,
+        }));
+    }
+
+    /// A group cannot be banned here, so its members are.
+    fn banned_members(&mut self, group: &str, room: &Room) -> Vec<Jid> {
+        let place = format!("{}: {group}", room.name);
+        match self.data.properties.is_own("group") {
+            true => self.differ(
+                Category::Affiliations,
+                text!("a group ban was converted to bans of the group's members"),
+                place,
+            ),
+            false => self.lose(
+                Category::Affiliations,
+                text!("a group of a directory cannot be banned: ban its members"),
+                place,
+            ),
+        }
+        let (rows, addresses) = (
+            self.data.tables.all("ofgroupuser").unwrap_or_default(),
+            &self.data.addresses,
+        );
+        let names = rows
+            .iter()
+            .filter(|row| row.text("groupname") == group)
+            .map(|row| row.text("username"));
+        let jid = |name: &str| {
+            addresses.jid(&if name.contains('@') {
+                name.to_owned()
+            } else {
+                format!("{name}@{}", addresses.host())
+            })
+        };
+        names.filter_map(jid).collect()
+    }
+}

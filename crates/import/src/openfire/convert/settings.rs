@@ -1,0 +1,418 @@
+//! System properties, services for chat rooms, and administrators.
+
+use std::collections::BTreeSet;
+
+use Conversion::{Choice, Networks, Same, Seconds};
+use text::{Text, text};
+
+use super::{
+    Converter,
+    accounts::{NAME_BYTES_MAX, Needs},
+    entry,
+    messages::{Survey, is_compliance},
+    networks, property,
+    sources::Sources,
+    value_in,
+};
+use crate::records::{Category, Part, Record, RecordKind};
+
+/// How the value of a property becomes that of its counterpart.
+#[derive(Clone, Copy)]
+enum Conversion {
+    Same,
+    /// Milliseconds become seconds.
+    Seconds,
+    /// An IP allowlist or blocklist.
+    Networks,
+    /// Values of Openfire, each with the one here.
+    Choice(&'static [(&'static str, &'static str)]),
+}
+
+/// Openfire's properties and their counterparts. The manual has the same table.
+const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
+    ("register.inband", "registration.enabled", Same),
+    ("register.password", "registration.password_change", Same),
+    ("xmpp.session.conflict-limit", "c2s.conflict_policy", Same),
+    ("xmpp.client.idle", "c2s.idle_timeout_secs", Seconds),
+    ("xmpp.client.login.allowed", "c2s.allowed", Networks),
+    ("xmpp.client.login.blocked", "connections.blocked", Networks),
+    (
+        "xmpp.offline.type",
+        "offline.policy",
+        Choice(&[
+            ("store", "always"),
+            ("store_and_bounce", "store-or-bounce"),
+            ("store_and_drop", "store-or-drop"),
+            ("bounce", "bounce"),
+            ("drop", "drop"),
+        ]),
+    ),
+    ("xmpp.offline.quota", "offline.quota_bytes", Same),
+    ("xmpp.server.socket.active", "s2s.enabled", Same),
+    ("xmpp.server.session.idle", "s2s.idle_secs", Seconds),
+    ("xmpp.proxy.externalip", "proxy65.address", Same),
+    ("xmpp.pubsub.service", "pubsub.service", Same),
+    ("adminConsole.access.ip-allowlist", "console.allowed", Networks),
+    ("adminConsole.maxInactiveInterval", "console.idle_timeout_secs", Same),
+    ("mail.smtp.host", "mail.server", Same),
+    ("mail.smtp.port", "mail.port", Same),
+    ("mail.smtp.username", "mail.user", Same),
+    ("mail.smtp.password", "mail.password", Same),
+    (
+        "mail.smtp.ssl",
+        "mail.encryption",
+        Choice(&[("true", "tls"), ("false", "starttls")]),
+    ),
+    ("plugin.search.serviceEnabled", "search.enabled", Same),
+    ("plugin.restapi.secret", "openfire_api.secret", Same),
+    (
+        "plugin.restapi.httpAuth",
+        "openfire_api.authentication",
+        Choice(&[("secret", "secret"), ("basic", "basic")]),
+    ),
+    ("plugin.restapi.allowedIPs", "openfire_api.allowed", Networks),
+    ("plugin.restapi.enabled", "openfire_api.enabled", Same),
+    ("hazelcast.startup.delay.seconds", "cluster.start.delay_secs", Same),
+    ("hazelcast.startup.retry.count", "cluster.start.retry_count", Same),
+    ("hazelcast.startup.retry.seconds", "cluster.start.retry_secs", Same),
+    ("hazelcast.max.execution.seconds", "cluster.task.timeout_secs", Same),
+];
+
+/// Beginnings of the properties that are read elsewhere, or that are only about Openfire's own workings.
+const NOT_NAMED: &str = "admin. adminConsole.access.allow-w adminConsole.filterStatsRaw cache. connectionProvider. \
+    conversation. database. hybrid jdbc ldap. locale passwordKey provider. rss. sasl.scram- setup update. user.scram \
+    user.usePlain xmpp.auth.anonymous xmpp.component.defaultSecret xmpp.domain xmpp.fqdn xmpp.muc.masterkey \
+    xmpp.server.permission";
+/// Hearth has only an allowlist for the console.
+const CONSOLE_BLOCKLIST: &str = "adminConsole.access.ip-blocklist";
+/// Hearth has no separate allowlist for anonymous logins.
+const ANONYMOUS_ALLOWLIST: &str = "xmpp.client.login.allowedAnonym";
+/// The limit of a roster here, unless it is changed.
+const CONTACTS_DEFAULT: usize = 2000;
+
+impl Converter<'_> {
+    /// Adds the settings that the data needs before it is stored.
+    pub(super) fn settings(&mut self, survey: &Survey) -> Result<(), Text> {
+        let mut parts = self.properties();
+        self.room_services(&mut parts)?;
+        self.federation(&mut parts)?;
+        let properties = &self.data.properties;
+        if survey.has(Category::RoomMessages) {
+            parts.push(property("muc.archive_days", "0"));
+        }
+        let is_compliance = is_compliance(self.data);
+        if survey.has(Category::Messages) || is_compliance {
+            let keep_days = properties
+                .get("conversation.maxAge")
+                .and_then(|days| days.parse().ok())
+                .unwrap_or(0);
+            parts.push(Part::Archives {
+                keep_days,
+                is_compliance,
+            });
+        }
+        if is_compliance {
+            self.remark(text!(
+                "The Monitoring plugin recorded all messages. The compliance archive continues to do so, and each \
+                 user gets a message about it. To opt out, import with --no-compliance."
+            ));
+        }
+        let names: BTreeSet<_> = parts
+            .iter()
+            .filter_map(|part| match part {
+                Part::Property {
+                    name,
+                    value,
+                    entry: None,
+                } if !name.contains("secret") && name != "mail.password" => Some(format!("{name} = {value}")),
+                Part::Property { name, .. } => Some(name.clone()),
+                _ => None,
+            })
+            .collect();
+        if !names.is_empty() {
+            let names = Vec::from_iter(names).join(", ");
+            self.remark(text!(
+                "Unless listed as left out, these properties get values from Openfire, for all hosts: {names}."
+            ));
+        }
+        self.add(Record::new(RecordKind::Settings, "settings", parts))?;
+        self.flush()
+    }
+
+    /// Adds the settings that decide who gets in.
+    pub(super) fn access(&mut self, sources: Sources, needs: &Needs) -> Result<(), Text> {
+        let (mut parts, host) = (Vec::from_iter(sources.into_parts()), self.data.addresses.host());
+        if needs.has_only_keys && !self.data.security.is_known() {
+            self.remark(text!(
+                "The file security.xml was not found. With it (--security), more passwords may be readable."
+            ));
+        }
+        if needs.has_only_keys {
+            parts.push(entry("sasl.scram_sha_1_hosts", host));
+            self.remark(text!(
+                "For some passwords, Openfire has only SCRAM-SHA-1 keys, so {host} offers that mechanism instead of \
+                 SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
+            ));
+        }
+        if needs.contacts >= CONTACTS_DEFAULT {
+            parts.push(property(
+                "roster.max_items",
+                (needs.contacts + CONTACTS_DEFAULT).min(100_000).to_string(),
+            ));
+        }
+        for name in self.named_administrators() {
+            match self
+                .data
+                .addresses
+                .user_or_name(name)
+                .filter(|user| self.users.contains(user))
+            {
+                Some(localpart) => parts.push(Part::Administrator {
+                    password: needs.administrator_passwords.get(&localpart).cloned().map(Box::new),
+                    localpart,
+                }),
+                None => self.lose(
+                    Category::Administrators,
+                    text!("this is not an account on this host"),
+                    name.to_owned(),
+                ),
+            }
+        }
+        self.add(Record::new(RecordKind::Settings, "access", parts))?;
+        self.flush()
+    }
+
+    /// Localparts of the administrators.
+    pub(super) fn administrators(&self) -> Vec<String> {
+        let named = self.data.properties.list("admin.authorizedJIDs").into_iter();
+        named.filter_map(|jid| self.data.addresses.user_or_name(jid)).collect()
+    }
+
+    fn properties(&mut self) -> Vec<Part> {
+        let (properties, mut parts) = (&self.data.properties, Vec::new());
+        for (old, new, conversion) in COUNTERPARTS {
+            if *new == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
+                parts.push(unconvertible(CONSOLE_BLOCKLIST, new));
+                continue;
+            }
+            if matches!(conversion, Networks) && properties.undecryptable.contains(*old) {
+                parts.push(unconvertible(old, new));
+                continue;
+            }
+            let values = properties.list(old);
+            let Some(value) = properties.get(old).or(values.first().copied()) else {
+                continue;
+            };
+            let value = if matches!(conversion, Networks) {
+                values.join(",")
+            } else {
+                value.to_owned()
+            };
+            match conversion.apply(&value) {
+                Some(value) => parts.push(property(new, value)),
+                None if matches!(conversion, Networks) => parts.push(unconvertible(old, new)),
+                None => self.lose(
+                    Category::Properties,
+                    text!("its value has no counterpart"),
+                    (*old).to_owned(),
+                ),
+            }
+        }
+        let host = self.data.addresses.host();
+        if properties.is_true("plugin.restapi.enabled") {
+            parts.push(property("openfire_api.host", host));
+            // That is Openfire's default.
+            let is_basic = properties.get("plugin.restapi.httpAuth").is_none();
+            parts.extend(is_basic.then(|| property("openfire_api.authentication", "basic")));
+        }
+        if properties.is_true("xmpp.auth.anonymous") {
+            if properties.is_set(ANONYMOUS_ALLOWLIST) {
+                let why =
+                    text!("anonymous logins cannot be limited to certain networks, so the import does not enable them");
+                self.lose(Category::Properties, why, "xmpp.auth.anonymous".to_owned());
+            } else {
+                parts.push(entry("sasl.anonymous_hosts", host));
+            }
+        }
+        let is_read = |name: &str| {
+            // The entries of a list have numbers after its name.
+            let list = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+            NOT_NAMED.split_whitespace().any(|start| name.starts_with(start)) || Counterpart::of(list).is_some()
+        };
+        for name in properties.names() {
+            if !is_read(name) {
+                self.lose(Category::Properties, not_taken_over(), name.to_owned());
+            } else if properties.undecryptable.contains(name)
+                && !name.starts_with("xmpp.muc.")
+                && !name.starts_with("database.")
+            {
+                self.lose(Category::Properties, text!("it cannot be decrypted"), name.to_owned());
+            }
+        }
+        parts
+    }
+
+    fn room_services(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+        let tables = &self.data.tables;
+        let mut values = tables.index("ofmucserviceprop", |row| row.text("serviceid").to_owned())?;
+        for row in tables.all("ofmucservice")? {
+            let (subdomain, values) = (
+                row.text("subdomain").to_lowercase(),
+                values.take(row.text("serviceid"))?,
+            );
+            // In spite of its name, `true` means that not everybody can create rooms.
+            let is_restricted = value_in(&values, "create.anyone") == Some("true");
+            if is_restricted && subdomain == "conference" {
+                parts.push(property("muc.creation", "administrators"));
+            }
+            let creators = value_in(&values, "create.jid")
+                .filter(|_| is_restricted)
+                .unwrap_or_default()
+                .split(',');
+            let creators = creators
+                .filter_map(|jid| self.data.addresses.jid(jid))
+                .filter(protocol::Jid::is_bare);
+            parts.extend(creators.map(|jid| entry("muc.creators", jid.as_str())));
+            let is_read = |name: &str| name.starts_with("create.") || name.starts_with("history.");
+            for value in values
+                .iter()
+                .filter(|it| !is_read(it.text("name")) && it.filled("propvalue").is_some())
+            {
+                let why = not_taken_over();
+                self.lose(
+                    Category::Properties,
+                    why,
+                    format!("{subdomain}: {}", value.text("name")),
+                );
+            }
+            let title = self.text(row.text("description"), NAME_BYTES_MAX, Category::RoomServices, &|| {
+                subdomain.clone()
+            });
+            parts.push(Part::RoomService {
+                subdomain,
+                title,
+                is_hidden: row.flag("ishidden"),
+                is_restricted,
+            });
+        }
+        Ok(())
+    }
+
+    /// Adds the allowed and blocked domains, and the secrets of components.
+    fn federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+        let (tables, properties) = (&self.data.tables, &self.data.properties);
+        let has_allow_list = properties.get("xmpp.server.permission") == Some("whitelist");
+        let servers = tables.all("ofremoteserverconf")?;
+        for row in &servers {
+            match row.text("permission") {
+                "blocked" => parts.push(entry("s2s.blocked", row.text("xmppdomain"))),
+                _ if has_allow_list => parts.push(entry("s2s.allowed", row.text("xmppdomain"))),
+                _ => {}
+            }
+        }
+        // An empty list allows all domains here.
+        if has_allow_list && servers.iter().all(|row| row.text("permission") == "blocked") {
+            parts.push(entry("s2s.allowed", self.data.addresses.host()));
+        }
+        let common = properties.get("xmpp.component.defaultSecret");
+        for row in tables
+            .all("ofextcomponentconf")?
+            .iter()
+            .filter(|row| row.text("permission") != "blocked")
+        {
+            let domain = format!("{}.{}", row.text("subdomain"), self.data.addresses.host());
+            match row.filled("secret").or(common).filter(|secret| !secret.contains(',')) {
+                Some(secret) => parts.push(entry("components.secrets", &format!("{domain}={secret}"))),
+                None => self.lose(
+                    Category::Properties,
+                    text!("the component needs a new secret: add it in the console"),
+                    domain,
+                ),
+            }
+        }
+        if common.is_some() {
+            self.remark(text!(
+                "Components that used Openfire's shared secret now each need their own. Add them in the console."
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Converter<'a> {
+    /// Addresses or names of the administrators.
+    pub(super) fn named_administrators(&self) -> Vec<&'a str> {
+        let properties = &self.data.properties;
+        if !properties.providers("admin").iter().all(|it| it.starts_with("Default")) {
+            return Vec::new();
+        }
+        let lists = ["admin.authorizedJIDs", "admin.authorizedUsernames"].map(|name| properties.list(name));
+        let named = lists
+            .into_iter()
+            .find(|list| !list.is_empty())
+            .unwrap_or_else(|| vec!["admin"]);
+        Vec::from_iter(BTreeSet::from_iter(named))
+    }
+}
+
+fn not_taken_over() -> Text {
+    text!("the property is not imported: see the table of properties in the manual")
+}
+
+fn unconvertible(origin: &str, name: &str) -> Part {
+    Part::Unconvertible {
+        name: name.to_owned(),
+        origin: origin.to_owned(),
+    }
+}
+
+impl Conversion {
+    fn apply(self, value: &str) -> Option<String> {
+        match self {
+            Same => Some(value.to_owned()),
+            Seconds => value.parse::<u64>().ok().map(|millis| (millis / 1000).to_string()),
+            Networks => networks::convert(value),
+            Choice(choices) => choices
+                .iter()
+                .find(|(there, _)| *there == value)
+                .map(|(_, here)| (*here).to_owned()),
+        }
+    }
+}
+
+/// A property of this server that stands for one of Openfire.
+#[derive(Clone, Copy)]
+pub struct Counterpart {
+    /// Its name here.
+    pub name: &'static str,
+    conversion: Conversion,
+}
+
+impl Counterpart {
+    /// Finds the counterpart of the property with this name in Openfire.
+    #[must_use]
+    pub fn of(name: &str) -> Option<Self> {
+        let found = COUNTERPARTS.iter().find(|(old, ..)| *old == name);
+        found.map(|&(_, name, conversion)| Self { name, conversion })
+    }
+
+    /// Converts a value of Openfire; `None` if it has no counterpart.
+    #[must_use]
+    pub fn value_here(self, there: &str) -> Option<String> {
+        self.conversion.apply(there)
+    }
+
+    /// Converts a value of this server.
+    #[must_use]
+    pub fn value_there(self, here: &str) -> String {
+        match self.conversion {
+            Same | Networks => here.to_owned(),
+            Seconds => format!("{here}000"),
+            Choice(choices) => choices
+                .iter()
+                .find(|(_, it)| *it == here)
+                .map_or(here, |(there, _)| there)
+                .to_owned(),
+        }
+    }
+}

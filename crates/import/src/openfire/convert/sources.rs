@@ -1,0 +1,230 @@
+//! Openfire's providers for LDAP and JDBC, as sources of accounts.
+
+use text::{Text, text};
+
+use super::Converter;
+use crate::{
+    openfire::{jdbc, properties::Properties},
+    records::{Category, Part},
+};
+
+type Settings = Vec<(String, String)>;
+
+/// The sources that replace Openfire's providers.
+#[derive(Default)]
+pub(super) struct Sources {
+    /// In the order in which Openfire asks them.
+    pub(super) all: Vec<(&'static str, Settings)>,
+    /// Name of the one that has the groups.
+    pub(super) of_groups: Option<&'static str>,
+}
+
+impl Sources {
+    /// Name of the source for accounts without a password of their own.
+    pub(super) fn of_accounts(&self) -> Option<&'static str> {
+        self.all.first().map(|(name, _)| *name)
+    }
+
+    /// Each new source becomes the first one, so the last comes first.
+    pub(super) fn into_parts(self) -> impl Iterator<Item = Part> {
+        self.all.into_iter().rev().map(|(name, settings)| Part::Source {
+            name: name.to_owned(),
+            settings,
+        })
+    }
+}
+
+impl Converter<'_> {
+    pub(super) fn sources(&mut self) -> Sources {
+        let (properties, mut sources) = (&self.data.properties, Sources::default());
+        let has = |subject, start: &str| properties.providers(subject).iter().any(|it| it.starts_with(start));
+        for provider in properties.providers("auth") {
+            let (name, has_groups, settings) = match provider {
+                _ if provider.starts_with("Default") || self.data.options.stored_passwords => continue,
+                "LdapAuthProvider" => ("ldap", has("group", "Ldap"), self.ldap(has("group", "Ldap"))),
+                "JDBCAuthProvider" => (
+                    "sql",
+                    has("group", "JDBC"),
+                    self.sql(has("user", "JDBC"), has("group", "JDBC")),
+                ),
+                _ => (
+                    "",
+                    false,
+                    Err(text!(
+                        "there is no equivalent: add a source of accounts, or import with --stored-passwords"
+                    )),
+                ),
+            };
+            match settings {
+                Ok(mut settings) => {
+                    // Openfire shows only the groups that were chosen for that.
+                    settings.push(("share_groups".to_owned(), false.to_string()));
+                    sources.all.push((name, settings));
+                    sources.of_groups = sources.of_groups.or(has_groups.then_some(name));
+                    self.remark(text!(
+                        "Passwords are checked by the source {name}. Try it with: hearth source test {host} {name}",
+                        host = self.data.addresses.host()
+                    ));
+                }
+                Err(why) => self.lose(Category::Sources, why, provider.to_owned()),
+            }
+        }
+        for subject in ["user", "group", "vcard", "admin", "lockout"] {
+            let is_covered = |it: &&str| {
+                let source = if it.starts_with("Ldap") {
+                    "ldap"
+                } else if it.starts_with("JDBC") {
+                    "sql"
+                } else {
+                    ""
+                };
+                // The plugin Avatar Resizer only wraps the default provider.
+                it.starts_with("Default")
+                    || it.starts_with("Delegate")
+                    || subject != "admin" && sources.all.iter().any(|(name, _)| *name == source)
+            };
+            for provider in properties.providers(subject).into_iter().filter(|it| !is_covered(it)) {
+                let (category, why) = match subject {
+                    "admin" => (
+                        Category::Administrators,
+                        text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
+                    ),
+                    _ => (Category::Sources, text!("its data is not in Openfire's database")),
+                };
+                self.lose(category, why, provider.to_owned());
+            }
+        }
+        sources
+    }
+
+    fn ldap(&mut self, has_groups: bool) -> Result<Settings, Text> {
+        let properties = &self.data.properties;
+        let get = |name: &str| properties.get(&format!("ldap.{name}"));
+        let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete)?;
+        let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |it| it.eq_ignore_ascii_case("true"));
+        let (scheme, port) = (
+            if is_tls { "ldaps" } else { "ldap" },
+            get("port").map(|it| format!(":{it}")).unwrap_or_default(),
+        );
+        let urls: Vec<_> = hosts
+            .split([',', ' '])
+            .filter(|it| !it.is_empty())
+            .map(|host| format!("{scheme}://{host}{port}"))
+            .collect();
+        let is_unencrypted = !is_tls && !properties.is_true("ldap.startTlsEnabled");
+        if is_unencrypted {
+            self.differ(
+                Category::Sources,
+                text!("passwords are sent to this source unencrypted, as in Openfire"),
+                "ldap".to_owned(),
+            );
+        }
+        // Each of them, with the values that mean what this server does.
+        let others: [(_, &[_]); 5] = [
+            ("alternateBaseDN", &[]),
+            ("usernameSuffix", &[]),
+            ("vcard-mapping", &[]),
+            ("groupNameField", &["cn"]),
+            ("groupMemberField", &["member", "uniquemember", "memberuid"]),
+        ];
+        let differs = |(name, same): &(&str, &[&str])| get(name).is_some_and(|it| !same.contains(&&*it.to_lowercase()));
+        for (name, _) in others.into_iter().filter(differs) {
+            self.differ(
+                Category::Sources,
+                text!("this setting has no equivalent"),
+                format!("ldap.{name}"),
+            );
+        }
+        // Openfire puts quotes around the values in a DN.
+        let (base, user) = (base.replace('"', ""), get("usernameField").unwrap_or("uid"));
+        let filter = |filter: &str| match filter.replace("{0}", "*") {
+            filter if filter.starts_with('(') => format!("(&{filter})"),
+            filter => format!("({filter})"),
+        };
+        Ok(settings([
+            ("url", Some(urls.join(","))),
+            ("allow_unencrypted", Some(is_unencrypted.to_string())),
+            ("bind_dn", get("adminDN").map(|dn| dn.replace('"', ""))),
+            ("bind_password", get("adminPassword").map(str::to_owned)),
+            ("name_attribute", Some(user.to_owned())),
+            (
+                "user_filter",
+                Some(filter(get("searchFilter").unwrap_or(&format!("{user}=*")))),
+            ),
+            ("display_name_attribute", get("nameField").map(attribute)),
+            ("email_attribute", get("emailField").map(attribute)),
+            ("group_base_dn", has_groups.then(|| base.clone())),
+            (
+                "group_filter",
+                get("groupSearchFilter").filter(|_| has_groups).map(filter),
+            ),
+            ("base_dn", Some(base)),
+        ]))
+    }
+
+    fn sql(&self, has_users: bool, has_groups: bool) -> Result<Settings, Text> {
+        let properties: &Properties = &self.data.properties;
+        let get = |name: &str| properties.get(name).map(str::to_owned);
+        let (url, password) = if properties.is_true("jdbcAuthProvider.useConnectionProvider") {
+            let own = |name: &str| get(&format!("database.defaultProvider.{name}"));
+            let unknown = || {
+                text!(
+                    "the source uses Openfire's own database, whose address is unknown: import from Openfire's \
+                     directory"
+                )
+            };
+            let address = own("serverURL").ok_or_else(unknown)?;
+            jdbc::to_url(
+                &address,
+                &own("username").unwrap_or_default(),
+                &own("password").unwrap_or_default(),
+            )?
+        } else {
+            jdbc::to_url(&get("jdbcProvider.connectionString").ok_or_else(incomplete)?, "", "")?
+        };
+        Ok(settings([
+            ("url", Some(url)),
+            ("password", Some(password)),
+            (
+                "password_query",
+                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete)?),
+            ),
+            (
+                "password_type",
+                Some(
+                    get("jdbcAuthProvider.passwordType")
+                        .unwrap_or_else(|| "plain".to_owned())
+                        .to_lowercase(),
+                ),
+            ),
+            ("users_query", get("jdbcUserProvider.allUsersSQL").filter(|_| has_users)),
+            (
+                "profile_query",
+                get("jdbcUserProvider.loadUserSQL").filter(|_| has_users),
+            ),
+            (
+                "groups_query",
+                get("jdbcGroupProvider.userGroupsSQL").filter(|_| has_groups),
+            ),
+        ]))
+    }
+}
+
+/// The attribute in a field of Openfire's, such as `{cn}`. A name of several attributes becomes the common name.
+fn attribute(field: &str) -> String {
+    match field.matches('{').count() {
+        0 | 1 => field.trim_matches(['{', '}', ' ']).to_owned(),
+        _ => "cn".to_owned(),
+    }
+}
+
+fn settings<const N: usize>(values: [(&str, Option<String>); N]) -> Settings {
+    values
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+        .collect()
+}
+
+fn incomplete() -> Text {
+    text!("its settings are not complete: add a source of accounts")
+}

@@ -1,0 +1,107 @@
+//! Opens a dump: its compression, its encoding and its dialect.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Read},
+    path::Path,
+};
+
+use encoding_rs::Encoding;
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use flate2::bufread::MultiGzDecoder;
+use text::{StaticText, Text, text};
+
+use super::lexer::Dialect;
+use crate::openfire::Progress;
+
+/// Bytes at the beginning of a file from which its kind is guessed.
+const START_BYTES: u64 = 64 * 1024;
+
+/// Counts the bytes that are read.
+struct Counted<'a>(File, &'a Progress);
+
+/// The error for a file that cannot be read.
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Text {
+    let (file, why) = (path.display(), error.to_string());
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
+        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
+            text!("{file} is damaged: {why}. Copy it again, or make a new dump")
+        }
+        _ => text!("{file} cannot be read: {why}"),
+    }
+}
+
+/// Opens a file as UTF-8, and guesses its dialect. Also returns whether its program ends each dump with a comment.
+pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufRead + use<'a>, Dialect, bool), Text> {
+    let failed = |error| unreadable(path, &error);
+    let file = File::open(path).map_err(failed)?;
+    progress.begin(
+        StaticText("reading Openfire's database"),
+        file.metadata().map_err(failed)?.len(),
+    );
+    let mut file = BufReader::new(Counted(file, progress));
+    let file: Box<dyn Read + 'a> = match file.fill_buf().map_err(failed)? {
+        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
+        [b'P', b'G', b'D', b'M', b'P', ..] => {
+            let file = path.display();
+            return Err(text!(
+                "{file} is an archive of pg_dump: convert it with pg_restore --file openfire.sql {file}"
+            ));
+        }
+        _ => Box::new(file),
+    };
+    // Windows adds a byte order mark, and may change the file to UTF-16.
+    let (mut file, mut start) = (decoded(file, None), Vec::new());
+    // An error comes again when the parser gets there.
+    let _ = file.by_ref().take(START_BYTES).read_to_end(&mut start);
+    let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();
+    let is_embedded = path.extension().is_some_and(|it| it == "script" || it == "log");
+    let has = |signs: &[&str]| signs.iter().any(|sign| text.contains(sign));
+    let dialect = match () {
+        () if is_embedded || has(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
+        () if has(&["PostgreSQL database", "standard_conforming_strings", "FROM stdin;"]) => Dialect::Postgres,
+        () if has(&["`", "/*!", "MySQL", "MariaDB", "ENGINE"]) => Dialect::Mysql,
+        () => Dialect::Postgres,
+    };
+    let declared = ["SET NAMES ", "client_encoding = "]
+        .iter()
+        .find_map(|it| Some(text.split_once(it)?.1));
+    let name = declared.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
+    let name = name.map(|name| name.to_lowercase().replace("win", "windows-"));
+    // The tables repair `latin1` value by value, because such dumps often have UTF-8 in spite of it.
+    let encoding = name.and_then(|name| Encoding::for_label(name.as_bytes()));
+    let encoding = encoding.filter(|it| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(it));
+    Ok((
+        BufReader::new(decoded(io::Cursor::new(start).chain(file), encoding)),
+        dialect,
+        has(&["-- Dumped by pg_dump", "-- Server version\t"]),
+    ))
+}
+
+/// The beginning of a dump, up to its first row. Users have written what follows, so it must not decide how the file is read.
+fn before_first_value(start: &str) -> &str {
+    let lower = start.to_ascii_lowercase();
+    let first = |words: &[&str], from: usize| {
+        let ends = words
+            .iter()
+            .filter_map(|word| Some(lower[from..].find(word)? + word.len()));
+        ends.min().map_or(lower.len(), |end| from + end)
+    };
+    &start[..first(&["values", "from stdin;"], first(&["insert ", "replace ", "copy "], 0))]
+}
+
+fn decoded(source: impl Read, encoding: Option<&'static Encoding>) -> impl Read {
+    let mut builder = DecodeReaderBytesBuilder::new();
+    builder
+        .encoding(encoding)
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(source)
+}
+
+impl Read for Counted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).inspect(|count| self.1.advance(*count as u64))
+    }
+}

@@ -1,0 +1,103 @@
+//! The large values of HSQLDB. A row has only the number of one, and the file `openfire.lobs` has its text in UTF-16.
+
+use std::{
+    collections::HashMap,
+    fs::File,
+    io,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+};
+
+use text::{Text, text};
+
+use super::unreadable;
+use crate::openfire::tables::Tables;
+
+/// Size of a block of the file. Openfire does not change this default.
+const BLOCK_BYTES: u64 = 32 * 1024;
+
+/// The open file.
+pub(crate) struct Lobs {
+    path: PathBuf,
+    file: File,
+    /// By number: the length in bytes, and the extents in their order, each with its
+    /// offset in the value, its first block and its number of blocks.
+    values: HashMap<i64, (u64, Vec<[u64; 3]>)>,
+}
+
+/// The columns of HSQLDB's own tables, which its files do not define.
+pub(super) fn columns(table: &str) -> Option<Vec<String>> {
+    let columns = match table {
+        "lobs" => ["block_addr", "block_count", "block_offset", "lob_id"],
+        "lob_ids" => ["lob_id", "lob_length", "lob_usage_count", "lob_type"],
+        _ => return None,
+    };
+    Some(columns.map(str::to_owned).into())
+}
+
+impl Lobs {
+    /// Opens the file; `None` if no published item is in it.
+    pub(crate) fn open(path: &Path, tables: &Tables) -> Result<Option<Self>, Text> {
+        let mut values: HashMap<i64, (u64, Vec<[u64; 3]>)> = HashMap::new();
+        let number = |row: &crate::openfire::tables::Row, column| row.int(column).unwrap_or(0).unsigned_abs();
+        for row in tables.all("lob_ids")? {
+            values.entry(row.int("lob_id").unwrap_or(0)).or_default().0 = number(&row, "lob_length").saturating_mul(2);
+        }
+        for row in tables.all("lobs")? {
+            let extent = ["block_offset", "block_addr", "block_count"].map(|column| number(&row, column));
+            let extents = &mut values.entry(row.int("lob_id").unwrap_or(0)).or_default().1;
+            extents.insert(extents.partition_point(|other| *other < extent), extent);
+        }
+        let mut used = Vec::new();
+        tables.each("ofpubsubitem", |row| {
+            used.extend(row.int("payload").filter(|number| values.contains_key(number)));
+            Ok(())
+        })?;
+        if used.is_empty() {
+            return Ok(None);
+        }
+        let file = File::open(path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => incomplete(path),
+            _ => unreadable(path, &error),
+        })?;
+        let lobs = Self {
+            path: path.to_owned(),
+            file,
+            values,
+        };
+        // A damaged file must be noticed before anything is imported.
+        used.into_iter().try_for_each(|number| lobs.get(number).map(drop))?;
+        Ok(Some(lobs))
+    }
+
+    /// The text with this number; `None` if there is none.
+    pub(crate) fn get(&self, number: i64) -> Result<Option<String>, Text> {
+        let Some((length, extents)) = self.values.get(&number) else {
+            return Ok(None);
+        };
+        let (mut bytes, size) = (Vec::new(), self.file.metadata().map_or(0, |it| it.len()));
+        for [_, first, count] in extents {
+            let (start, left) = (bytes.len(), length - bytes.len() as u64);
+            let wanted = left.min(count.saturating_mul(BLOCK_BYTES)).min(size);
+            bytes.resize(start + usize::try_from(wanted).unwrap_or(0), 0);
+            let read = self
+                .file
+                .read_exact_at(&mut bytes[start..], first.saturating_mul(BLOCK_BYTES));
+            read.map_err(|_| incomplete(&self.path))?;
+        }
+        if !extents.is_empty() && (bytes.len() as u64) < *length {
+            return Err(incomplete(&self.path));
+        }
+        Ok(Some(
+            encoding_rs::UTF_16BE.decode_without_bom_handling(&bytes).0.into_owned(),
+        ))
+    }
+}
+
+fn incomplete(path: &Path) -> Text {
+    text!(
+        "{file}, which holds users' bookmarks and keys, is missing or damaged: copy the whole embedded-db directory \
+         again",
+        file = path.display()
+    )
+}

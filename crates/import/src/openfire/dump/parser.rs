@@ -1,0 +1,380 @@
+//! The statements that define tables and add rows.
+
+use std::io::{self, BufRead};
+
+use text::{Text, text};
+
+use super::{
+    lexer::{Dialect, Lexer, Token, unescaped},
+    lobs,
+};
+use crate::openfire::tables::{Collector, is_wanted};
+
+/// First words of statements that do not matter. Any other word means that the file is damaged.
+const IGNORED: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
+    disconnect truncate checkpoint flush analyze vacuum do call change reset refresh security savepoint optimize";
+/// First words of what `CREATE TABLE` lists besides columns.
+const NO_COLUMNS: &str = "constraint primary key unique index foreign check fulltext spatial exclude";
+
+/// Values of a row.
+type Values = Vec<Option<Vec<u8>>>;
+
+pub(super) enum Failure {
+    Io(io::Error),
+    /// The statement is not SQL as dumps have it.
+    Syntax,
+    Other(Text),
+}
+
+pub(super) struct Parser<'a, R> {
+    lexer: Lexer<R>,
+    token: Token,
+    /// The line of the token.
+    pub(super) line: u64,
+    dialect: Dialect,
+    /// The present database, and its present schema.
+    scope: [String; 2],
+    tables: &'a mut Collector,
+}
+
+impl<'a, R: BufRead> Parser<'a, R> {
+    pub(super) fn new(source: R, dialect: Dialect, tables: &'a mut Collector) -> Self {
+        Self {
+            lexer: Lexer::new(source, dialect),
+            token: Token::End,
+            line: 1,
+            dialect,
+            scope: Default::default(),
+            tables,
+        }
+    }
+
+    /// Whether the comment was read with which `pg_dump` and `mysqldump` end.
+    pub(super) fn has_read_closing(&self) -> bool {
+        self.lexer.is_complete
+    }
+
+    /// Reads all statements.
+    pub(super) fn statements(&mut self) -> Result<(), Failure> {
+        loop {
+            match self.advance()? {
+                Token::Eof => return Ok(()),
+                Token::End => {}
+                Token::Sign(b'\\') => self.psql_command()?,
+                Token::Word(word) => {
+                    let word = word.to_lowercase();
+                    self.statement(&word)?;
+                }
+                _ => return Err(Failure::Syntax),
+            }
+        }
+    }
+
+    /// Reads a statement after its first word.
+    fn statement(&mut self, first: &str) -> Result<(), Failure> {
+        if first == "delimiter" {
+            // The statements of a trigger or a procedure follow.
+            while self
+                .lexer
+                .rest_of_line()?
+                .is_some_and(|line| !matches!(line.trim_ascii(), b"DELIMITER ;" | b"delimiter ;" | b";"))
+            {}
+            return Ok(());
+        }
+        self.advance()?;
+        match first {
+            "create" => self.create()?,
+            "insert" | "replace" => self.insert()?,
+            "copy" => self.copy()?,
+            "delete" if self.dialect == Dialect::Hsqldb => self.delete()?,
+            "alter" if self.dialect == Dialect::Hsqldb => self.alter()?,
+            "use" => self.scope[0] = self.name()?,
+            "set" if self.skip("search_path")? => {
+                self.advance()?;
+                self.scope[1] = self.name().unwrap_or_default();
+            }
+            "delete" | "alter" => {}
+            other if IGNORED.split_whitespace().any(|known| known == other) => {}
+            _ => return Err(Failure::Syntax),
+        }
+        while self.token != Token::End {
+            match self.token {
+                // HSQLDB ends each line. Other dumps may lack the last semicolon.
+                Token::Eof if self.dialect == Dialect::Hsqldb => {
+                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+                }
+                Token::Eof => break,
+                Token::Bad if self.dialect != Dialect::Hsqldb => return Err(Failure::Syntax),
+                _ => drop(self.advance()?),
+            }
+        }
+        Ok(())
+    }
+
+    fn psql_command(&mut self) -> Result<(), Failure> {
+        let line = self.lexer.rest_of_line()?.unwrap_or_default();
+        if let Some(("c" | "connect", database)) = String::from_utf8_lossy(&line).split_once(' ') {
+            database.trim_matches([' ', ';', '"']).clone_into(&mut self.scope[0]);
+        }
+        Ok(())
+    }
+
+    fn create(&mut self) -> Result<(), Failure> {
+        let is_cached = self.skip("cached")?;
+        self.skip_all("memory unlogged")?;
+        if !self.skip("table")? {
+            return Ok(());
+        }
+        self.skip_all("if not exists")?;
+        let Some((schema, name)) = self.table()? else {
+            return Ok(());
+        };
+        if is_cached {
+            return Err(Failure::Other(text!(
+                "the table {name} is in the file openfire.data, which cannot be read: run SCRIPT 'all.script' in the SQL \
+                 tool of HSQLDB, and import that file"
+            )));
+        }
+        let mut columns = Vec::new();
+        while matches!(self.token, Token::Sign(b'(' | b',')) {
+            match self.advance()? {
+                Token::Word(word) if NO_COLUMNS.split(' ').any(|it| it.eq_ignore_ascii_case(word)) => {}
+                Token::Word(column) | Token::Name(column) => columns.push(column.to_lowercase()),
+                _ => {}
+            }
+            self.value()?;
+        }
+        self.tables.table(&schema, &name).define(columns);
+        Ok(())
+    }
+
+    fn alter(&mut self) -> Result<(), Failure> {
+        if self.skip("table")?
+            && let Some((schema, name)) = self.table()?
+            && self.skip("add")?
+            && !self.skip("constraint")?
+        {
+            self.skip("column")?;
+            let column = self.name()?.to_lowercase();
+            self.tables.table(&schema, &name).position(&column);
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self) -> Result<(), Failure> {
+        self.skip_all("low_priority delayed ignore into")?;
+        let Some((schema, name)) = self.table()? else {
+            return Ok(());
+        };
+        let positions = self.positions(&schema, &name)?;
+        self.skip_all("overriding system value values")?;
+        loop {
+            let line = self.line;
+            match self.row() {
+                Ok(values) => self.add((&schema, &name), &positions, values, line)?,
+                // The next line is the next statement in any case.
+                Err(Failure::Syntax) if self.dialect == Dialect::Hsqldb => {
+                    self.tables.unreadable.push((name.clone(), line));
+                }
+                Err(error) => return Err(error),
+            }
+            if self.token != Token::Sign(b',') || self.dialect == Dialect::Hsqldb {
+                return Ok(());
+            }
+            self.advance()?;
+        }
+    }
+
+    /// PostgreSQL: a line for each row, with tabs between the values.
+    fn copy(&mut self) -> Result<(), Failure> {
+        let table = self.table()?;
+        let positions = table
+            .as_ref()
+            .map(|(schema, name)| self.positions(schema, name))
+            .transpose()?;
+        let mut has_rows = false;
+        while !matches!(self.token, Token::End | Token::Eof) {
+            has_rows |= self.is("stdin");
+            self.advance()?;
+        }
+        self.lexer.rest_of_line()?;
+        while has_rows {
+            self.line = self.lexer.line;
+            let row = self
+                .lexer
+                .rest_of_line()?
+                .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
+            has_rows = row != b"\\.";
+            if let Some(((schema, name), positions)) = table.as_ref().zip(positions.as_ref()).filter(|_| has_rows) {
+                let values = row.split(|byte| *byte == b'\t').map(copied_value).collect();
+                self.add((schema, name), positions, values, self.line)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// HSQLDB's log: `DELETE FROM T WHERE A=1 AND B IS NULL`.
+    fn delete(&mut self) -> Result<(), Failure> {
+        self.skip("from")?;
+        let Some((schema, name)) = self.table()? else {
+            return Ok(());
+        };
+        let (mut columns, mut values) = (Vec::new(), Vec::new());
+        while self.skip("where")? || self.skip("and")? {
+            columns.push(self.name()?.to_lowercase());
+            self.advance()?;
+            values.push(self.value()?);
+        }
+        self.tables.table(&schema, &name).delete(columns, &values);
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        (schema, name): (&str, &str),
+        positions: &[usize],
+        values: Values,
+        line: u64,
+    ) -> Result<(), Failure> {
+        if values.len() != positions.len() {
+            self.tables.unreadable.push((name.to_owned(), line));
+            return Ok(());
+        }
+        let table = self.tables.table(schema, name);
+        let mut row: Values = vec![None; table.columns().len()];
+        for (position, value) in positions.iter().zip(values) {
+            row[*position] = value;
+        }
+        table
+            .add(line, row.iter().map(Option::as_deref))
+            .map_err(Failure::Other)
+    }
+
+    /// Reads the name of a table. Returns its schema and its name if it is wanted.
+    fn table(&mut self) -> Result<Option<(String, String)>, Failure> {
+        let ([mut database, mut schema], mut name) = (self.scope.clone(), self.name()?);
+        while self.token == Token::Sign(b'.') {
+            self.advance()?;
+            let outer = std::mem::replace(&mut name, self.name()?);
+            *(if self.dialect == Dialect::Mysql {
+                &mut database
+            } else {
+                &mut schema
+            }) = outer;
+        }
+        let scope = [database, schema]
+            .into_iter()
+            .filter(|it| !it.is_empty() && it != "public");
+        Ok(is_wanted(&name).then(|| match self.dialect {
+            Dialect::Hsqldb => (String::new(), name.to_lowercase()),
+            Dialect::Postgres => (scope.collect::<Vec<_>>().join("."), name.to_lowercase()),
+            Dialect::Mysql => (scope.collect(), name),
+        }))
+    }
+
+    /// Reads a list of columns, if there is one. Returns the positions of the values of the following rows.
+    fn positions(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, Failure> {
+        let mut positions = Vec::new();
+        while matches!(self.token, Token::Sign(b'(' | b',')) {
+            self.advance()?;
+            let column = self.name()?.to_lowercase();
+            positions.push(self.tables.table(schema, name).position(&column));
+        }
+        if !positions.is_empty() {
+            self.advance()?;
+            return Ok(positions);
+        }
+        let table = self.tables.table(schema, name);
+        if let Some(columns) = lobs::columns(name).filter(|_| table.columns().is_empty()) {
+            table.define(columns);
+        }
+        match table.columns().len() {
+            0 => Err(Failure::Other(text!(
+                "the dump does not name the columns of the table {name}: make a dump with the structure of the tables"
+            ))),
+            count => Ok((0..count).collect()),
+        }
+    }
+
+    fn row(&mut self) -> Result<Values, Failure> {
+        let mut values = Vec::new();
+        while self.token == Token::Sign(if values.is_empty() { b'(' } else { b',' }) {
+            self.advance()?;
+            values.push(self.value()?);
+        }
+        match self.token {
+            Token::Sign(b')') => self.advance().map(|_| values),
+            Token::Eof => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+            _ => Err(Failure::Syntax),
+        }
+    }
+
+    /// Reads up to the next comma or closing parenthesis. Of `_binary 'a'` and `'a'::text`, the value is the text.
+    fn value(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        let (mut text, mut word, mut depth) = (None, Vec::new(), 0);
+        while !self.is("and") || depth > 0 {
+            match &mut self.token {
+                Token::Sign(b',' | b')') if depth == 0 => break,
+                Token::End | Token::Eof => break,
+                Token::Bad => return Err(Failure::Syntax),
+                Token::Sign(b'(') => depth += 1,
+                Token::Sign(b')') => depth -= 1,
+                Token::Sign(sign) => word.push(*sign),
+                Token::Word(part) => word.extend(part.to_lowercase().bytes()),
+                Token::Name(name) => text = text.or(Some(std::mem::take(name).into_bytes())),
+                Token::Text(bytes) => text = text.or(Some(std::mem::take(bytes))),
+            }
+            self.advance()?;
+        }
+        Ok(text.or((!word.starts_with(b"null")).then_some(word)))
+    }
+
+    fn name(&mut self) -> Result<String, Failure> {
+        let name = match &mut self.token {
+            Token::Word(name) | Token::Name(name) => std::mem::take(name),
+            Token::Eof => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+            _ => return Err(Failure::Syntax),
+        };
+        self.advance().map(|_| name)
+    }
+
+    fn is(&self, keyword: &str) -> bool {
+        matches!(&self.token, Token::Word(word) if word.eq_ignore_ascii_case(keyword))
+    }
+
+    /// Skips the token if it is this keyword.
+    fn skip(&mut self, keyword: &str) -> Result<bool, Failure> {
+        Ok(self.is(keyword) && self.advance().map(|_| true)?)
+    }
+
+    fn skip_all(&mut self, keywords: &str) -> Result<(), Failure> {
+        keywords.split(' ').try_for_each(|keyword| self.skip(keyword).map(drop))
+    }
+
+    fn advance(&mut self) -> Result<&Token, Failure> {
+        self.token = self.lexer.next()?;
+        if self.token != Token::End {
+            self.line = self.lexer.line;
+        }
+        Ok(&self.token)
+    }
+}
+
+/// A value in the text format of `COPY`.
+fn copied_value(field: &[u8]) -> Option<Vec<u8>> {
+    let (mut value, mut bytes) = (Vec::with_capacity(field.len()), field.iter().copied());
+    while let Some(byte) = bytes.next() {
+        value.push(if byte == b'\\' {
+            bytes.next().map_or(byte, unescaped)
+        } else {
+            byte
+        });
+    }
+    (field != b"\\N").then_some(value)
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}

@@ -1,0 +1,170 @@
+//! Openfire's system properties. Old versions have some of them in `openfire.xml`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::Element;
+use text::{Text, text};
+
+use crate::openfire::{security::Security, tables::Tables};
+
+/// The values in `openfire.xml`, by their paths with dots. An encrypted one has its IV, which may be empty.
+#[derive(Default)]
+pub(crate) struct XmlProperties(BTreeMap<String, (String, Option<String>)>);
+
+/// All properties, decrypted.
+pub(crate) struct Properties {
+    values: BTreeMap<String, String>,
+    /// Names of those that cannot be decrypted.
+    pub(crate) undecryptable: BTreeSet<String>,
+}
+
+impl XmlProperties {
+    pub(crate) fn of(root: &Element) -> Self {
+        let (mut values, mut open) = (BTreeMap::new(), vec![(String::new(), root)]);
+        while let Some((path, parent)) = open.pop() {
+            for element in parent.elements() {
+                let (name, value) = (format!("{path}{}", element.name), element.own_text());
+                open.push((format!("{name}."), element));
+                let iv = (element.get("encrypted") == Some("true"))
+                    .then(|| element.get("iv").unwrap_or_default().to_owned());
+                if !value.trim().is_empty() {
+                    values.insert(name, (value.trim().to_owned(), iv));
+                }
+            }
+        }
+        Self(values)
+    }
+
+    /// A value as it is written.
+    pub(crate) fn plain(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|(value, _)| value.as_str())
+    }
+
+    /// A value, decrypted. A missing one is empty.
+    pub(crate) fn get(&self, name: &str, security: &Security) -> Result<String, Text> {
+        match self.0.get(name) {
+            Some((value, Some(iv))) => security
+                .decrypt(value, Some(iv))
+                .ok_or_else(|| security.wrong_key(Text::untranslated(name))),
+            other => Ok(other.map(|(value, _)| value.clone()).unwrap_or_default()),
+        }
+    }
+}
+
+impl Properties {
+    pub(crate) fn read(tables: &Tables, xml: &XmlProperties, security: &Security) -> Result<Self, Text> {
+        let is_system = |name: &&String| {
+            ["provider.", "ldap.", "jdbc", "hybrid", "admin.", "database."]
+                .iter()
+                .any(|it| name.starts_with(it))
+        };
+        let mut all: BTreeMap<String, Option<String>> = xml
+            .0
+            .keys()
+            .filter(is_system)
+            .map(|name| (name.clone(), xml.get(name, security).ok()))
+            .collect();
+        for row in tables.all("ofproperty")? {
+            let (name, value) = (row.text("name"), row.text("propvalue"));
+            let is_listed = security.encrypted.iter().any(|listed| listed == name);
+            // The table's copies of the database's address may be out of date.
+            if name.starts_with("database.") && all.contains_key(name) {
+                continue;
+            }
+            let clear = match (row.flag("encrypted"), is_listed) {
+                _ if value.is_empty() => Some(String::new()),
+                (true, _) => security.decrypt(value, row.get("iv")),
+                // The list also has names whose values Openfire will encrypt at its next start.
+                (false, true) => security
+                    .decrypt(value, None)
+                    .or_else(|| (!looks_encrypted(value)).then(|| value.to_owned())),
+                (false, false) => Some(value.to_owned()),
+            };
+            all.insert(name.to_owned(), clear);
+        }
+        Ok(Self {
+            undecryptable: all
+                .iter()
+                .filter(|(_, value)| value.is_none())
+                .map(|(name, _)| name.clone())
+                .collect(),
+            values: all
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect(),
+        })
+    }
+
+    /// A value that is not empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.values
+            .get(name)
+            .map(|value| value.trim())
+            .filter(|value| !value.is_empty())
+    }
+
+    /// Whether a property or list has a value, even one that cannot be decrypted.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        !self.list(name).is_empty() || self.undecryptable.contains(name)
+    }
+
+    pub(crate) fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The entries of a list: separated by commas, or in properties of their own below the name.
+    pub(crate) fn list(&self, name: &str) -> Vec<&str> {
+        let is_entry = |other: &str| {
+            other.strip_prefix(name).is_some_and(|rest| {
+                rest.is_empty() || rest.strip_prefix('.').is_some_and(|it| it.parse::<u32>().is_ok())
+            })
+        };
+        let values = self.values.iter().filter(|(other, _)| is_entry(other));
+        values
+            .flat_map(|(_, value)| value.split(','))
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+            .collect()
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.values.keys().chain(&self.undecryptable).map(String::as_str)
+    }
+
+    /// The short class names of the providers for `auth`, `user`, `group` and so on. A hybrid one has several.
+    pub(crate) fn providers(&self, subject: &str) -> Vec<&str> {
+        let short = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
+        match short(&format!("provider.{subject}.className")) {
+            None => vec!["Default"],
+            Some(hybrid) if hybrid.starts_with("Hybrid") => {
+                let of = |place| short(&format!("h{}.{place}Provider.className", &hybrid[1..]));
+                ["primary", "secondary", "tertiary"]
+                    .into_iter()
+                    .filter_map(of)
+                    .collect()
+            }
+            Some(one) => vec![one],
+        }
+    }
+
+    /// Whether Openfire keeps this subject in its own tables, at least in part.
+    pub(crate) fn is_own(&self, subject: &str) -> bool {
+        self.providers(subject)
+            .iter()
+            .any(|provider| provider.starts_with("Default"))
+    }
+}
+
+/// Whether a value has the form that Blowfish or AES gives it.
+fn looks_encrypted(value: &str) -> bool {
+    let is_hex = value.len() >= 32 && value.len().is_multiple_of(16) && value.bytes().all(|it| it.is_ascii_hexdigit());
+    is_hex || value.len() >= 24 && value.ends_with('=')
+}
+
+/// The error for a database that does not name its domain.
+pub(crate) fn no_domain() -> Text {
+    text!(
+        "the property xmpp.domain is missing from the database or is not a valid domain: specify a domain with \
+         --host"
+    )
+}

@@ -1,0 +1,216 @@
+//! Openfire's encryption of passwords and properties, with the keys in `conf/security.xml`.
+
+use std::path::{Path, PathBuf};
+
+use aes::Aes128;
+use aes_gcm::{
+    AesGcm, KeyInit as _,
+    aead::{Aead as _, consts::U16},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use blowfish::Blowfish;
+use cbc::cipher::{BlockModeDecrypt as _, InnerIvInit as _, KeyIvInit as _, block_padding::Pkcs7};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use protocol::Element;
+use sha1::{Digest as _, Sha1};
+use text::{Text, text};
+
+use crate::openfire::location::read_xml;
+
+/// The key and the IV with which every Openfire encrypts its master key.
+const FIXED_KEY: [u8; 16] = 0xf246_5d2a_d173_0b18_cb86_95a3_b1e5_8927_u128.to_be_bytes();
+const FIXED_IV: [u8; 16] = 0xcd91_a7c5_278b_39e0_fa72_d029_8365_9d74_u128.to_be_bytes();
+/// Rounds of PBKDF2, from Openfire 5.1 on.
+const ROUNDS: u32 = 100_000;
+
+/// The content of `security.xml`. Without the file, Openfire's defaults.
+#[derive(Default)]
+pub(crate) struct Security {
+    path: Option<PathBuf>,
+    master_key: Option<String>,
+    salt: Option<Vec<u8>>,
+    /// Names of the encrypted properties, before the table had a column for that.
+    pub(crate) encrypted: Vec<String>,
+    /// The ciphers for properties, which take a moment to derive.
+    ciphers: std::sync::OnceLock<Ciphers>,
+}
+
+/// Blowfish with the keys that Openfire derives from one text. A table can have values of both.
+pub(crate) struct Ciphers(Vec<Blowfish>);
+
+impl Security {
+    pub(crate) fn read(path: Option<&Path>) -> Result<Self, Text> {
+        let Some(path) = path else { return Ok(Self::default()) };
+        let root = read_xml(path)?;
+        let Some(encrypt) = root
+            .find("encrypt", "")
+            .or(Some(&root).filter(|root| root.name == "security"))
+        else {
+            return Err(text!("{file} is not Openfire's security.xml", file = path.display()));
+        };
+        let value = |outer, inner| {
+            let text = encrypt.find(outer, "")?.find(inner, "")?.own_text();
+            Some(text).filter(|text| !text.trim().is_empty())
+        };
+        let damaged = || {
+            text!(
+                "{file} is damaged: its key cannot be read. Copy it again",
+                file = path.display()
+            )
+        };
+        let master_key = value("key", "current").map(|key| aes_cbc(&FIXED_KEY, &FIXED_IV, &base64(&key)?));
+        let names = encrypt
+            .elements()
+            .filter(|it| it.name == "property")
+            .flat_map(Element::elements);
+        Ok(Self {
+            path: Some(path.to_owned()),
+            master_key: master_key.map(|key| key.ok_or_else(damaged)).transpose()?,
+            salt: value("blowfish", "salt").and_then(|salt| base64(&salt)),
+            encrypted: names.map(|name| name.own_text().trim().to_owned()).collect(),
+            ciphers: std::sync::OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        self.path.is_some()
+    }
+
+    /// The error for keys that do not fit.
+    #[expect(clippy::needless_pass_by_value, reason = "all callers make the text for it")]
+    pub(crate) fn wrong_key(&self, what: Text) -> Text {
+        match &self.path {
+            Some(path) => text!(
+                "{what} cannot be decrypted with the key in {file}: specify this Openfire's security.xml with \
+                 --security, or continue with --without-key",
+                file = path.display()
+            ),
+            None => text!(
+                "{what} cannot be decrypted without Openfire's key: specify its conf/security.xml with --security, \
+                 or continue with --without-key"
+            ),
+        }
+    }
+
+    /// Derives the keys of a text.
+    pub(crate) fn ciphers(&self, key: &str) -> Ciphers {
+        let new = self
+            .salt
+            .iter()
+            .map(|salt| pbkdf2::pbkdf2_hmac_array::<sha2::Sha512, 32>(key.as_bytes(), salt, ROUNDS).to_vec());
+        let keys = new.chain([Sha1::digest(key).to_vec()]);
+        Ciphers(keys.filter_map(|key| Blowfish::new_from_slice(&key).ok()).collect())
+    }
+
+    /// Decrypts a property. The algorithm in the file may have changed since, so all are tried.
+    pub(crate) fn decrypt(&self, value: &str, iv: Option<&str>) -> Option<String> {
+        let master = self.master_key.as_deref();
+        let ciphers = || {
+            self.ciphers
+                .get_or_init(|| self.ciphers(master.unwrap_or("Blowfish-CBC")))
+        };
+        if HEXLOWER_PERMISSIVE.decode(value.trim().as_bytes()).is_ok() {
+            return ciphers().decrypt(value).next();
+        }
+        let mut key = FIXED_KEY;
+        key.iter_mut()
+            .zip(master.unwrap_or_default().bytes())
+            .for_each(|(fixed, own)| *fixed = own);
+        let (bytes, iv) = (base64(value)?, iv.and_then(|iv| <[u8; 16]>::try_from(base64(iv)?).ok()));
+        let gcm = |iv: [u8; 16]| {
+            AesGcm::<Aes128, U16>::new(&key.into())
+                .decrypt(&iv.into(), &bytes[..])
+                .ok()
+        };
+        match iv.and_then(gcm) {
+            Some(clear) => String::from_utf8(clear).ok(),
+            None => aes_cbc(&key, &iv.unwrap_or(FIXED_IV), &bytes),
+        }
+    }
+}
+
+impl Ciphers {
+    /// The texts that a value can be: those with a correct padding that are valid UTF-16. Openfire checks neither.
+    pub(crate) fn decrypt(&self, hex: &str) -> impl Iterator<Item = String> {
+        let bytes = HEXLOWER_PERMISSIVE.decode(hex.trim().as_bytes()).unwrap_or_default();
+        self.0.iter().filter_map(move |cipher| {
+            let (iv, blocks) = bytes.split_first_chunk::<8>()?;
+            let cipher = cbc::Decryptor::inner_iv_init(cipher.clone(), &(*iv).into());
+            let clear = cipher.decrypt_padded_vec::<Pkcs7>(blocks).ok()?;
+            let text = encoding_rs::UTF_16BE.decode_without_bom_handling_and_without_replacement(&clear);
+            text.map(Into::into)
+        })
+    }
+}
+
+fn aes_cbc(key: &[u8; 16], iv: &[u8; 16], bytes: &[u8]) -> Option<String> {
+    let cipher = cbc::Decryptor::<Aes128>::new(key.into(), iv.into());
+    String::from_utf8(cipher.decrypt_padded_vec::<Pkcs7>(bytes).ok()?).ok()
+}
+
+fn base64(text: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(text.replace(char::is_whitespace, "")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The values are from Openfire itself.
+    #[test]
+    fn passwords_are_decrypted_with_both_kinds_of_keys() {
+        let security = Security {
+            salt: base64("oH89I/fCydszIi1ONCjkNQEsagfSI7PtlcTxgRqlYvk="),
+            ..Security::default()
+        };
+        let ciphers = security.ciphers("YJ1nKWyrMeGvTKu");
+        for (value, expected) in [
+            (
+                "d8835ca5c85385d31b06e30d0479559f241d3c6c9bfe37b5a2ee228a258a73b8",
+                &["password"][..],
+            ),
+            ("a4b916edf0c7c48ea1a0af48c3975ea40f7a0eaad9e6a93d", &["pä😀"]),
+            ("724463e15e89c058b4c17f53dbcb6983", &[""]),
+            (
+                "1d42d6feb0e8a1fa1c3fa7d6773fcc3730659f7535b3a4b4a6bfb95e8572c2df",
+                &["later-pass"],
+            ),
+            ("1b88f7a214c9571ea54030f7700853b6", &[]),
+            ("no hex", &[]),
+        ] {
+            assert_eq!(ciphers.decrypt(value).collect::<Vec<_>>(), expected, "{value}");
+        }
+    }
+
+    #[test]
+    fn properties_are_decrypted_with_all_algorithms() {
+        let master = base64("0r3JN+4IBa16Tly0W2agmQ==").and_then(|key| aes_cbc(&FIXED_KEY, &FIXED_IV, &key));
+        assert_eq!(master.as_deref(), Some("my master key"));
+        let iv = Some("AAECAwQFBgcICQoLDA0ODw==");
+        for (has_master, iv, value, expected) in [
+            (
+                false,
+                None,
+                "10d847caed2654fbb1fe6cefac0f381893323ae6b5eea27d31503d5880091fca",
+                Some("openfire"),
+            ),
+            (
+                true,
+                iv,
+                "7d4cf9963b3627e0a67e01d4ee0949b87599e30158975f7012eaf7ce754a2a65",
+                Some("s3cret ü"),
+            ),
+            (false, None, "LWHgXitlF0vfFzLLNpaDkQ==", Some("s3cret ü")),
+            (true, None, "vQXtTAE78LF2ZaJj7+V0mg==", Some("s3cret ü")),
+            (true, iv, "cLbL/dRNT9nT+vuxwoev4w==", Some("s3cret ü")),
+            (true, iv, "XQV42ABA3n+Yz7eL48XnihEA0irALHOKtg==", Some("s3cret ü")),
+            (false, iv, "XQV42ABA3n+Yz7eL48XnihEA0irALHOKtg==", None),
+        ] {
+            let security = Security {
+                master_key: master.clone().filter(|_| has_master),
+                ..Security::default()
+            };
+            assert_eq!(security.decrypt(value, iv).as_deref(), expected, "{value}");
+        }
+    }
+}

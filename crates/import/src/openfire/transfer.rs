@@ -1,0 +1,290 @@
+//! Passes the records to the target in batches. One thread converts rows while the target stores the batch before.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
+
+use text::{Text, text};
+use tokio::sync::mpsc;
+
+use crate::{
+    openfire::{Openfire, Report, Target, blocking, convert, plugins},
+    records::{Batch, Category, Message, Note, Outcome, Part, Record, RecordKind},
+};
+
+/// Number of days that one batch marks.
+const DAYS_AT_ONCE: usize = 1000;
+
+/// What the converter sends.
+#[derive(Default)]
+pub(crate) struct Converted {
+    pub(crate) records: Vec<Record>,
+    pub(crate) messages: Vec<(Category, Message)>,
+    /// Marks for the days whose messages were sent before, with their numbers since 1970.
+    pub(crate) days: Vec<(i64, Record)>,
+    /// Notes about what the records do not have. A loss also counts as found.
+    pub(crate) notes: Vec<Note>,
+    /// Messages that an earlier import has taken over.
+    pub(crate) unchanged: Vec<(Category, u64)>,
+    pub(crate) remarks: Vec<Text>,
+}
+
+struct Transfer<'a, T> {
+    target: &'a mut T,
+    report: Report,
+    /// Numbers of the accounts and rooms that can get messages.
+    owners: HashMap<(RecordKind, String), i64>,
+    /// Those that the target has left out.
+    refused: HashSet<(RecordKind, String)>,
+    changed_rooms: BTreeSet<String>,
+    /// The records of earlier imports. If the target leaves one of them out, it was deleted there.
+    known: HashSet<(RecordKind, String)>,
+    /// The days of the messages whose owners the target has left out. A later import may be able to store them.
+    open_days: HashSet<i64>,
+    is_incomplete: bool,
+}
+
+impl Openfire {
+    /// Takes everything over, or only tells what that would do. It can be cancelled at any moment.
+    ///
+    /// # Errors
+    /// If Openfire runs, or the target fails. What is stored by then stays, and another call goes on from there.
+    pub async fn transfer(&self, target: &mut impl Target, is_rehearsal: bool) -> Result<Report, Text> {
+        if !is_rehearsal {
+            self.require_stopped()?;
+        }
+        let mut transfer = Transfer {
+            target,
+            report: self.empty_report(is_rehearsal)?,
+            owners: HashMap::new(),
+            refused: HashSet::new(),
+            changed_rooms: BTreeSet::new(),
+            known: HashSet::new(),
+            open_days: HashSet::new(),
+            is_incomplete: self.0.is_incomplete(),
+        };
+        let source = Some(self.0.options.shown_source());
+        let known = transfer
+            .store(Batch {
+                source,
+                ..Batch::default()
+            })
+            .await?
+            .known;
+        let ((sender, mut receiver), data) = (mpsc::channel(1), Arc::clone(&self.0));
+        let known: HashSet<_> = known.into_iter().collect();
+        transfer.known.clone_from(&known);
+        let converting = blocking(move || convert::all(&data, known, sender));
+        while let Some(converted) = receiver.recv().await {
+            transfer.pass_on(converted).await?;
+        }
+        converting.await?;
+        let changed_rooms = Vec::from_iter(std::mem::take(&mut transfer.changed_rooms));
+        for rooms in changed_rooms.chunks(100) {
+            transfer
+                .store(Batch {
+                    changed_rooms: rooms.to_vec(),
+                    ..Batch::default()
+                })
+                .await?;
+        }
+        transfer
+            .report
+            .notes
+            .sort_by_key(|group| (!group.is_loss, group.category));
+        Ok(transfer.report)
+    }
+
+    fn empty_report(&self, is_rehearsal: bool) -> Result<Report, Text> {
+        let versions = self.0.tables.all("ofversion")?;
+        let plugins = versions
+            .iter()
+            .map(|row| row.text("name").to_lowercase())
+            .chain(self.0.location.plugins.clone());
+        let plugins = plugins.filter(|name| !["openfire", "wildfire", "admin"].contains(&name.as_str()));
+        let running = self.0.running.iter().cloned();
+        let running =
+            running.map(|sign| text!("Openfire seems to be running: {sign}. Import again after it has stopped."));
+        Ok(Report {
+            is_rehearsal,
+            host: self.host().to_owned(),
+            schema: self.0.schema,
+            remarks: running.collect(),
+            plugins: plugins.map(|name| (name.clone(), plugins::fate(&name))).collect(),
+            ..Report::default()
+        })
+    }
+}
+
+impl<T: Target> Transfer<'_, T> {
+    async fn pass_on(&mut self, converted: Converted) -> Result<(), Text> {
+        let Converted {
+            mut records,
+            messages,
+            days,
+            notes,
+            unchanged,
+            remarks,
+        } = converted;
+        self.report.remarks.extend(remarks);
+        for note in notes {
+            self.report.count(note.category).found += u64::from(note.is_loss);
+            self.report.note(note);
+        }
+        for (category, number) in unchanged {
+            let count = self.report.count(category);
+            (count.found, count.unchanged) = (count.found + number, count.unchanged + number);
+        }
+        for part in records.iter().flat_map(|record| &record.parts) {
+            self.report.count(part.key().0).found += 1;
+        }
+        for record in &mut records {
+            self.withhold_rights(record);
+        }
+        if !records.is_empty() {
+            let names: Vec<_> = records
+                .iter()
+                .map(|record| (record.kind, record.name.clone()))
+                .collect();
+            let owners = self
+                .store(Batch {
+                    records,
+                    ..Batch::default()
+                })
+                .await?
+                .owners;
+            self.owners
+                .extend(owners.into_iter().map(|(kind, name, number)| ((kind, name), number)));
+            let is_owner = |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
+            self.refused.extend(
+                names
+                    .iter()
+                    .filter(is_owner)
+                    .filter(|it| !self.owners.contains_key(*it))
+                    .cloned(),
+            );
+        }
+        self.pass_on_messages(messages).await?;
+        let days = days.into_iter().filter(|(day, _)| !self.open_days.contains(day));
+        for days in Vec::from_iter(days.map(|(_, mark)| mark)).chunks(DAYS_AT_ONCE) {
+            self.store(Batch {
+                records: days.to_vec(),
+                ..Batch::default()
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves out the rights of accounts that the target has left out. Somebody else may have their names.
+    fn withhold_rights(&mut self, record: &mut Record) {
+        for part in std::mem::take(&mut record.parts) {
+            let holder = match &part {
+                Part::Affiliation { jid, affiliation, .. } | Part::NodeAffiliation { jid, affiliation, .. } => {
+                    Some(jid).filter(|_| affiliation != "outcast")
+                }
+                Part::Subscription { jid, .. } => Some(jid),
+                _ => None,
+            };
+            let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));
+            let is_refused = holder.is_some_and(|(name, domain)| {
+                domain == self.report.host && self.refused.contains(&(RecordKind::Account, name.to_owned()))
+            });
+            if is_refused {
+                let ((category, key), why) = (part.key(), text!("its account was left out, or was deleted here"));
+                self.report.note(Note {
+                    category,
+                    is_loss: true,
+                    why,
+                    place: record.place(&key),
+                });
+            } else {
+                record.parts.push(part);
+            }
+        }
+    }
+
+    async fn pass_on_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
+        let (mut categories, mut messages) = (Vec::new(), Vec::new());
+        for (category, mut message) in converted {
+            self.report.count(category).found += 1;
+            if let Some(missing) = self.find_owners(&mut message).filter(|_| message.copies.is_empty()) {
+                let why = text!("their account or room does not exist, or was left out");
+                self.report.note(Note {
+                    category,
+                    is_loss: true,
+                    why,
+                    place: missing,
+                });
+                continue;
+            }
+            let rooms = message.copies.iter().filter_map(|copy| copy.owner.as_ref());
+            categories.push((
+                category,
+                rooms
+                    .filter(|(kind, _)| *kind == RecordKind::Room)
+                    .map(|(_, it)| it.clone())
+                    .next(),
+            ));
+            messages.push(message);
+        }
+        let is_new = match self.report.is_rehearsal || messages.is_empty() {
+            true => vec![true; messages.len()],
+            false => {
+                self.store(Batch {
+                    messages,
+                    ..Batch::default()
+                })
+                .await?
+                .new_messages
+            }
+        };
+        for ((category, room), is_new) in categories.into_iter().zip(is_new) {
+            let count = self.report.count(category);
+            *(if is_new { &mut count.new } else { &mut count.unchanged }) += 1;
+            self.changed_rooms
+                .extend(room.filter(|_| is_new && !self.report.is_rehearsal));
+        }
+        Ok(())
+    }
+
+    /// Gives each copy of a message the number of its owner, or removes it. Returns the name of an owner that is missing.
+    fn find_owners(&mut self, message: &mut Message) -> Option<String> {
+        let mut missing = None;
+        message.copies.retain_mut(|copy| {
+            let Some(owner) = &copy.owner else { return true };
+            match self.owners.get(owner) {
+                Some(number) => copy.number = *number,
+                None => missing = Some(owner.1.clone()),
+            }
+            if self.refused.contains(owner) && !self.known.contains(owner) {
+                self.open_days.insert(convert::day_of(message.id));
+            }
+            self.owners.contains_key(owner)
+        });
+        missing
+    }
+
+    async fn store(&mut self, batch: Batch) -> Result<Outcome, Text> {
+        let (host, is_rehearsal) = (self.report.host.clone(), self.report.is_rehearsal);
+        let stored = self
+            .target
+            .store(&Batch {
+                host,
+                is_rehearsal,
+                is_incomplete: self.is_incomplete,
+                ..batch
+            })
+            .await;
+        let mut outcome = stored.map_err(|why| match is_rehearsal {
+            true => why,
+            false => text!(
+                "the import has stopped: {why}. The data imported so far is intact. If the disk of Hearth's database \
+                 is full, free up space. Then import again to continue where it stopped"
+            ),
+        })?;
+        self.report.add(&mut outcome);
+        Ok(outcome)
+    }
+}

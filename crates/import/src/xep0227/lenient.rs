@@ -1,0 +1,212 @@
+//! XML as other servers write it. The parser of this server is made for streams, which must be UTF-8 and have no comments
+//! (RFC 6120 §11). Files may have both. They also have characters that XML forbids.
+
+use std::io::{self, BufRead, BufReader, Read};
+
+use encoding_rs::Encoding;
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use protocol::{Element, StreamError, stream::tree};
+
+/// Beginning and end of what is dropped: comments and processing instructions. The last one, a CDATA section, stays.
+const SECTIONS: [(&str, &str); 3] = [("<!--", "-->"), ("<?", "?>"), ("<![CDATA[", "]]>")];
+const CDATA: usize = 2;
+
+/// Reads XML as UTF-8, without comments and processing instructions. Forbidden characters become U+FFFD.
+pub struct LenientXml<'a> {
+    source: Box<dyn BufRead + 'a>,
+    /// The cleaned text up to the last `>` that was read, and the number of its bytes that were consumed.
+    piece: (String, usize),
+    /// Index of the section that is open.
+    section: Option<usize>,
+    line: u64,
+    replaced_in: Option<u64>,
+}
+
+impl<'a> LenientXml<'a> {
+    /// Begins a document. Its byte order mark or its declaration names the encoding.
+    pub fn new(mut source: impl BufRead + 'a) -> Self {
+        // An error comes again with the first read.
+        let start = String::from_utf8_lossy(source.fill_buf().unwrap_or_default());
+        let declaration = start.strip_prefix("<?xml").and_then(|rest| rest.split("?>").next());
+        let label = declaration.and_then(|it| it.split_once("encoding")?.1.split(['"', '\'']).nth(1));
+        let encoding = label.and_then(|label| Encoding::for_label(label.as_bytes()));
+        // A declaration that is readable as ASCII is not in UTF-16, whatever it says.
+        let encoding = encoding.map(Encoding::output_encoding);
+        Self::of_utf_8(BufReader::new(
+            DecodeReaderBytesBuilder::new()
+                .encoding(encoding)
+                .strip_bom(true)
+                .build(source),
+        ))
+    }
+
+    /// Begins a document in UTF-8, whatever its declaration says.
+    pub(crate) fn of_utf_8(source: impl BufRead + 'a) -> Self {
+        Self {
+            source: Box::new(source),
+            piece: (String::new(), 0),
+            section: None,
+            line: 1,
+            replaced_in: None,
+        }
+    }
+
+    /// Number of the line that is being read, from 1.
+    #[must_use]
+    pub fn line(&self) -> u64 {
+        self.line
+    }
+
+    /// The first line since the last call in which a character was replaced.
+    pub fn take_replacement(&mut self) -> Option<u64> {
+        self.replaced_in.take()
+    }
+
+    /// Cleans a text that has no `>` but its last character.
+    fn clean(&mut self, text: &str) {
+        let mut inside = text;
+        if self.section.is_none() {
+            let found = text.find('<').and_then(|at| {
+                let section = SECTIONS.iter().position(|(start, _)| text[at..].starts_with(start));
+                Some((at, section?))
+            });
+            let (before, rest) = text.split_at(found.map_or(text.len(), |(at, _)| at));
+            self.add(before, true);
+            (inside, self.section) = (rest, found.map(|(_, section)| section));
+        }
+        if self.section == Some(CDATA) {
+            self.add(inside, false);
+        }
+        self.section.take_if(|section| inside.ends_with(SECTIONS[*section].1));
+    }
+
+    fn add(&mut self, mut text: &str, has_references: bool) {
+        let is_suspect = |character: char| !is_allowed(character) || has_references && character == '&';
+        while let Some((at, first)) = text.char_indices().find(|(_, character)| is_suspect(*character)) {
+            self.piece.0.push_str(&text[..at]);
+            let rest = &text[at + first.len_utf8()..];
+            let (replacement, after) = match reference(&text[at..]) {
+                None if first == '&' => (Some('&'), rest),
+                Some((code, _)) if char::from_u32(code).is_some_and(is_allowed) => (Some('&'), rest),
+                // Java writes the halves of an emoji as two references.
+                Some((high, after)) => with_low_surrogate(high, after).unwrap_or((None, after)),
+                None => (None, rest),
+            };
+            if replacement.is_none() {
+                self.replaced_in.get_or_insert(self.line);
+            }
+            self.piece.0.push(replacement.unwrap_or(char::REPLACEMENT_CHARACTER));
+            text = after;
+        }
+        self.piece.0.push_str(text);
+    }
+}
+
+impl BufRead for LenientXml<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        let mut bytes = Vec::new();
+        while self.piece.1 == self.piece.0.len() {
+            bytes.clear();
+            // A longer text exceeds the limits of the parser anyway.
+            let mut limited = (&mut self.source).take(2 * crate::xep0227::PORTABLE_MAX_BYTES as u64);
+            if limited.read_until(b'>', &mut bytes)? == 0 {
+                break;
+            }
+            let text = String::from_utf8_lossy(&bytes);
+            self.line += text.matches('\n').count() as u64;
+            if text.len() != bytes.len() {
+                self.replaced_in.get_or_insert(self.line);
+            }
+            self.piece = (String::new(), 0);
+            self.clean(&text);
+        }
+        Ok(&self.piece.0.as_bytes()[self.piece.1..])
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.piece.1 += count;
+    }
+}
+
+impl Read for LenientXml<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(buffer)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
+
+/// Parses one element that another server has stored. Also returns whether characters were replaced.
+///
+/// # Errors
+/// If it is not well-formed, or too large.
+pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), StreamError> {
+    let parse = |xml: &str| tree::parse_within(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
+    parse(xml).map(|element| (element, false)).or_else(|error| {
+        let (mut reader, mut cleaned) = (LenientXml::of_utf_8(xml.as_bytes()), String::new());
+        reader.read_to_string(&mut cleaned).map_err(|_| error)?;
+        Ok((parse(&cleaned)?, reader.take_replacement().is_some()))
+    })
+}
+
+/// XML 1.0 §2.2.
+fn is_allowed(character: char) -> bool {
+    matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
+}
+
+/// Splits the reference to a character off the beginning of a text.
+fn reference(text: &str) -> Option<(u32, &str)> {
+    let number = text.strip_prefix("&#")?;
+    let end = number.bytes().take(12).position(|byte| byte == b';')?;
+    let code = match number[..end].strip_prefix('x') {
+        Some(hex) => u32::from_str_radix(hex, 16),
+        None => number[..end].parse(),
+    };
+    Some((code.ok()?, &number[end + 1..]))
+}
+
+fn with_low_surrogate(high: u32, rest: &str) -> Option<(Option<char>, &str)> {
+    let (low, after) = reference(rest)?;
+    let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];
+    let character = char::decode_utf16(units)
+        .next()?
+        .ok()
+        .filter(|it| it.len_utf16() == 2)?;
+    Some((Some(character), after))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn files_become_what_a_stream_may_have() {
+        for (file, expected, replaced_in) in [
+            (&b"<a>x<!-- <b> -> -->y<?pi >?></a>"[..], "<a>xy</a>", None),
+            (
+                b"<a><![CDATA[<!-- &#1; >]]></a>",
+                "<a><![CDATA[<!-- &#1; >]]></a>",
+                None,
+            ),
+            (
+                b"<a>\n<b c='&#1;'/>\x02&#65;&lt;</a>",
+                "<a>\n<b c='\u{fffd}'/>\u{fffd}&#65;&lt;</a>",
+                Some(2),
+            ),
+            (b"<a>&#55357;&#xde00;</a>", "<a>\u{1f600}</a>", None),
+            (b"<a>&#55357;&#65;</a>", "<a>\u{fffd}&#65;</a>", Some(1)),
+            (
+                b"<?xml version='1.0' encoding='ISO-8859-1'?><a>\xfc</a>",
+                "<a>\u{fc}</a>",
+                None,
+            ),
+            (b"\xff\xfe<\0a\0/\0>\0", "<a/>", None),
+            (b"<a>\xfc</a>", "<a>\u{fffd}</a>", Some(1)),
+        ] {
+            let (mut reader, mut text) = (LenientXml::new(file), String::new());
+            reader.read_to_string(&mut text).unwrap();
+            assert_eq!((text.as_str(), reader.take_replacement()), (expected, replaced_in));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Message archive of an account that is not created yet. It may be larger than the memory, so it is kept in a temporary
+//! file that has no name.
+
+use std::{
+    fs::File,
+    io::{self, BufReader, BufWriter, Read, Seek, Write},
+};
+
+use protocol::{Element, ns};
+
+/// Size from which a part of an archive is complete, in bytes.
+const PART_BYTES: usize = 4 * 1024 * 1024;
+
+/// Messages, each behind its length.
+pub struct ArchiveFile(BufWriter<File>);
+
+/// The messages of an [`ArchiveFile`], in parts.
+pub struct ArchiveParts(BufReader<File>);
+
+impl ArchiveFile {
+    pub(super) fn create() -> io::Result<Self> {
+        tempfile::tempfile().map(|file| Self(BufWriter::new(file)))
+    }
+
+    pub(super) fn add(&mut self, message: &Element) -> io::Result<()> {
+        let xml = message.to_xml();
+        self.0.write_all(&(xml.len() as u64).to_le_bytes())?;
+        self.0.write_all(xml.as_bytes())
+    }
+
+    /// Rewinds the file for reading.
+    pub fn into_parts(self) -> io::Result<ArchiveParts> {
+        let mut file = self.0.into_inner().map_err(io::IntoInnerError::into_error)?;
+        file.rewind()?;
+        Ok(ArchiveParts(BufReader::new(file)))
+    }
+}
+
+impl ArchiveParts {
+    /// Returns the next messages, as an `archive` element; `None` at the end.
+    pub fn next_part(&mut self) -> io::Result<Option<String>> {
+        let mut messages = String::new();
+        while messages.len() < PART_BYTES && self.read_message(&mut messages)? {}
+        let archive = || format!("<archive xmlns='{}'>{messages}</archive>", ns::PORTABLE_ARCHIVE);
+        Ok((!messages.is_empty()).then(archive))
+    }
+
+    /// Appends the next message. Returns `false` at the end.
+    fn read_message(&mut self, to: &mut String) -> io::Result<bool> {
+        let mut length = [0; 8];
+        match self.0.read_exact(&mut length) {
+            Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        let length = u64::from_le_bytes(length);
+        self.0.by_ref().take(length).read_to_string(to)?;
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_large_archive_is_read_in_parts() {
+        let mut file = ArchiveFile::create().unwrap();
+        let text = "ü".repeat(PART_BYTES / 4);
+        for _ in 0..3 {
+            file.add(&Element::new("result", ns::MAM).text(&text)).unwrap();
+        }
+        let mut parts = file.into_parts().unwrap();
+        let mut counts = Vec::new();
+        while let Some(part) = parts.next_part().unwrap() {
+            assert!(part.starts_with("<archive xmlns='urn:xmpp:pie:0#mam'><result "));
+            counts.push(part.matches("</result>").count());
+        }
+        assert_eq!(counts, [2, 1]);
+    }
+}

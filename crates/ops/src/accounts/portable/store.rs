@@ -1,0 +1,353 @@
+//! Import of accounts with their data. One transaction stores many accounts with their rosters, block lists and vCards.
+//!
+//! An account with other data is created alone, right before that data is stored. If the server stops in between, the
+//! next import completes the account: see `incomplete`.
+
+use std::{mem, thread};
+
+use futures_util::future::try_join_all;
+use import::xep0227::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large};
+use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
+use storage::{AccountId, NewAccount, NewAccountData, PersonNames, StorageError, StoredMessage};
+use text::{Text, Translatable, text};
+
+use super::{incomplete, quotas::ImportQuotas};
+use crate::{
+    OpsError,
+    accounts::{
+        ImportResult, OmittedData, RefusedAccount,
+        creation::{ACCOUNTS_AT_ONCE, Candidate, Creator, Made},
+    },
+    lookup::account_address,
+};
+
+/// Contacts and blocked addresses that one transaction stores. Other writers wait for it.
+const ROWS_AT_ONCE: usize = 5000;
+/// Time between the IDs of offline messages and the creation of their account, in microseconds. All other messages of
+/// that time are in the database already, so none of them can get the same ID later.
+const BEFORE_CREATION: i64 = 60_000_000;
+
+/// An account of a document that can be created.
+struct Prepared {
+    candidate: Candidate,
+    has_password: bool,
+    is_sha_1_only: bool,
+    /// Names in the vCard.
+    names: Option<PersonNames>,
+    data: AccountData,
+}
+
+/// An account of a document: its address there, and the reason if it is refused.
+type Entry = (String, Result<Prepared, OpsError>);
+
+impl Prepared {
+    /// Whether there is data that cannot be stored together with the account.
+    fn has_other_data(&self) -> bool {
+        let AccountData {
+            private,
+            nodes,
+            messages,
+            archive,
+            ..
+        } = &self.data;
+        !(private.is_empty() && nodes.is_empty() && messages.is_empty() && archive.is_empty())
+    }
+
+    /// The account's part of [`ROWS_AT_ONCE`]: all of them if it has other data, so that it is created alone.
+    fn rows(&self) -> usize {
+        if self.has_other_data() {
+            return ROWS_AT_ONCE;
+        }
+        let rows = self.data.contacts.len() + self.data.blocked.len();
+        rows.max(ROWS_AT_ONCE / ACCOUNTS_AT_ONCE)
+    }
+
+    fn first_data(&self, quotas: ImportQuotas) -> NewAccountData<'_> {
+        NewAccountData {
+            contacts: &self.data.contacts,
+            contacts_quota: quotas.contacts,
+            blocked: &self.data.blocked,
+            blocked_quota: quotas.blocked,
+            card: self.data.card.as_deref(),
+            names: self.names.as_ref(),
+        }
+    }
+}
+
+impl Creator<'_> {
+    /// Creates the accounts of a document. Existing accounts do not change, unless a source has made them and nobody has
+    /// used them yet.
+    pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
+        if xml.len() > PORTABLE_MAX_BYTES {
+            return Err(too_large().into());
+        }
+        let accounts = import::xep0227::read(xml).map_err(OpsError::Record)?;
+        let quotas = self.import_quotas().await?;
+        // Each password occupies a processor until its keys are derived.
+        let at_once = thread::available_parallelism().map_or(1, usize::from);
+        let mut accounts = accounts.into_iter();
+        let mut imported = ImportResult::default();
+        let (mut batch, mut batch_rows) = (Vec::new(), 0);
+        loop {
+            let some = accounts.by_ref().take(at_once);
+            let some: Vec<_> = some
+                .map(|(address, data)| self.check_entry(address, data, quotas))
+                .collect();
+            if some.is_empty() {
+                break;
+            }
+            for entry in try_join_all(some).await? {
+                let rows = entry.1.as_ref().map_or(0, Prepared::rows);
+                if batch_rows + rows > ROWS_AT_ONCE {
+                    self.create_entries(mem::take(&mut batch), quotas, &mut imported)
+                        .await?;
+                    batch_rows = 0;
+                }
+                batch.push(entry);
+                batch_rows += rows;
+            }
+        }
+        self.create_entries(batch, quotas, &mut imported).await?;
+        Ok(imported)
+    }
+
+    /// Checks an account of a document.
+    ///
+    /// # Errors
+    /// If the database does not answer. Then there is no use in checking the others.
+    async fn check_entry(
+        &self,
+        address: String,
+        data: Result<AccountData, Text>,
+        quotas: ImportQuotas,
+    ) -> Result<Entry, OpsError> {
+        let prepared = match data {
+            Ok(data) => self.prepare(&address, data, quotas).await,
+            Err(why) => Err(OpsError::Record(why)),
+        };
+        match prepared {
+            Err(error) if error.is_unavailable() => Err(error),
+            prepared => Ok((address, prepared)),
+        }
+    }
+
+    /// Checks an account and derives the keys of its password.
+    async fn prepare(&self, address: &str, mut data: AccountData, quotas: ImportQuotas) -> Result<Prepared, OpsError> {
+        let (jid, local) = account_address(address)?;
+        let host = self.cx.host(jid.domain()).await?;
+        let is_in_source = self.is_in_source(&jid, &data).await?;
+        if data.has_name_as_password && !is_in_source {
+            data.left_out.add(text!(
+                "the password, because it is the same as the account name: set a new one, or send the user a \
+                 password reset link"
+            ));
+        }
+        // COMPAT(Openfire, 5.1): after its change to PBKDF2, it exports old passwords as random characters.
+        let is_unusable = |password: &mut String| protocol::sasl::saslprep(password).is_err();
+        if data.password.take_if(is_unusable).is_some() {
+            data.left_out.add(text!(
+                "the password, because it is too long or has characters that are not allowed"
+            ));
+        }
+        if data.contacts.len() > quotas.usual_contacts {
+            data.left_out.add(text!(
+                "space for new contacts, because the account already has more than roster.max_items allows"
+            ));
+        }
+        let credentials = match &data.password {
+            Some(password) => self.cx.authenticator.make_credentials(password).await?,
+            None => data.credentials.clone(),
+        };
+        let card = data.card.as_ref().and_then(|card| tree::parse(card, "").ok());
+        Ok(Prepared {
+            candidate: Candidate {
+                jid,
+                local,
+                host,
+                credentials,
+                lock: data.lock.take(),
+            },
+            has_password: is_in_source || data.has_password(),
+            is_sha_1_only: data.has_only_sha_1_keys(),
+            names: card.map(|card| names_in_vcard(&card)),
+            data,
+        })
+    }
+
+    /// Returns `true` if a user comes without a password because a source of accounts has it.
+    ///
+    /// # Errors
+    /// If the sources of the host do not have the user, or do not answer.
+    async fn is_in_source(&self, jid: &Jid, data: &AccountData) -> Result<bool, OpsError> {
+        let host = jid.domain();
+        if data.has_password() || !self.cx.sources.can_look_up(host) {
+            return Ok(false);
+        }
+        match self.cx.authenticator.is_in_source(jid).await {
+            Some(true) => Ok(true),
+            Some(false) => Err(OpsError::Record(text!(
+                "no password or keys were given, and no source of {host} has this name"
+            ))),
+            None => Err(OpsError::Record(text!("a source of accounts did not answer"))),
+        }
+    }
+
+    /// Creates accounts, and adds the results to `imported` in the order of the document.
+    async fn create_entries(
+        &self,
+        entries: Vec<Entry>,
+        quotas: ImportQuotas,
+        imported: &mut ImportResult,
+    ) -> Result<(), OpsError> {
+        let mut made = self.make_prepared(&entries, quotas).await?.into_iter();
+        for (jid, prepared) in entries {
+            let result = match prepared {
+                Ok(account) => {
+                    let made = made.next().expect("each prepared account has a result");
+                    self.finish(&jid, account, made, quotas, imported).await
+                }
+                Err(error) => Err(error),
+            };
+            match result {
+                Ok(()) => {}
+                Err(error) if error.is_unavailable() => return Err(error),
+                Err(error) => imported.refused.push(RefusedAccount {
+                    jid,
+                    reason: error.text(),
+                }),
+            }
+        }
+        Ok(())
+    }
+
+    async fn make_prepared(&self, entries: &[Entry], quotas: ImportQuotas) -> Result<Vec<Made>, OpsError> {
+        let accounts: Vec<&Prepared> = entries
+            .iter()
+            .filter_map(|(_, account)| account.as_ref().ok())
+            .collect();
+        let data: Vec<NewAccountData<'_>> = accounts.iter().map(|account| account.first_data(quotas)).collect();
+        let mark = incomplete::lock();
+        let new: Vec<(&Jid, NewAccount<'_>)> = accounts
+            .iter()
+            .zip(&data)
+            .map(|(account, data)| {
+                let lock = account.candidate.lock.as_ref();
+                let is_incomplete = self.is_created_incomplete(account);
+                let new = NewAccount {
+                    lock: if is_incomplete { Some(&mark) } else { lock },
+                    data: Some(data),
+                    ..account.candidate.to_new()
+                };
+                (&account.candidate.jid, new)
+            })
+            .collect();
+        self.make_many(&new).await
+    }
+
+    fn is_created_incomplete(&self, account: &Prepared) -> bool {
+        self.expects_archives || account.has_other_data()
+    }
+
+    /// Stores the other data of a new or incomplete account, and adds the account to `imported`.
+    async fn finish(
+        &self,
+        address: &str,
+        account: Prepared,
+        made: Made,
+        quotas: ImportQuotas,
+        imported: &mut ImportResult,
+    ) -> Result<(), OpsError> {
+        let (id, is_incomplete) = match made? {
+            Some(id) => (Some(id), self.is_created_incomplete(&account)),
+            None => (
+                self.find_incomplete(&account.candidate, &account.first_data(quotas))
+                    .await?,
+                true,
+            ),
+        };
+        let Some(id) = id else {
+            imported.add_existing(address);
+            return Ok(());
+        };
+        if self.expects_archives {
+            imported.created += 1;
+            return Ok(());
+        }
+        let left_out = self.complete(id, &account.candidate, account.data, is_incomplete);
+        let left_out = left_out.await?.into_texts().into_iter();
+        imported.left_out.extend(left_out.map(|what| OmittedData {
+            jid: address.to_owned(),
+            what,
+        }));
+        imported.created += 1;
+        imported.sha_1_only += u64::from(account.is_sha_1_only);
+        if !account.has_password {
+            imported.without_password.push(address.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Stores the other data of an account, and removes the mark of an incomplete one. Returns notes about data that was
+    /// left out.
+    async fn complete(
+        &self,
+        id: AccountId,
+        candidate: &Candidate,
+        data: AccountData,
+        is_incomplete: bool,
+    ) -> Result<Omissions, OpsError> {
+        // If this fails, the next import completes the account.
+        let left_out = self.store_other_data(id, &candidate.jid, data).await?;
+        if is_incomplete {
+            let accounts = self.cx.storage.accounts();
+            accounts.set_lock(id, candidate.lock.as_ref()).await?;
+        }
+        self.cx.sessions.forget(&candidate.jid);
+        Ok(left_out)
+    }
+
+    /// Stores what was not stored together with the account. An interrupted import may have stored a part of it.
+    async fn store_other_data(&self, id: AccountId, jid: &Jid, data: AccountData) -> Result<Omissions, OpsError> {
+        let mut left_out = data.left_out;
+        let private = self.cx.storage.private();
+        for (name, namespace, xml) in &data.private {
+            let stored = private.set(id, name, namespace, xml, PORTABLE_MAX_BYTES).await;
+            note_refusal(stored, &mut left_out)?;
+        }
+        for node in &data.nodes {
+            let stored = import::xep0227::store_node(&self.cx.storage, id, jid, node).await;
+            note_refusal(stored, &mut left_out)?;
+        }
+        self.store_messages(id, data.messages).await?;
+        import::xep0227::store_archive(&self.cx.storage, id, data.archive).await?;
+        Ok(left_out)
+    }
+
+    async fn store_messages(&self, id: AccountId, messages: Vec<(String, Vec<u8>)>) -> Result<(), StorageError> {
+        if messages.is_empty() {
+            return Ok(());
+        }
+        let Some(account) = self.cx.storage.accounts().get(id).await? else {
+            // It has been deleted meanwhile.
+            return Ok(());
+        };
+        // The same messages get the same IDs again if the import is interrupted.
+        let times = account.created_at.as_microsecond() - BEFORE_CREATION..;
+        let rows = times.zip(messages).map(|(at, (peer, stanza))| {
+            let message_id = self.cx.storage.clock().backdated_id(import::xep0227::id_at(at, id));
+            StoredMessage::received(id, message_id, &peer, stanza)
+        });
+        self.cx.storage.log().add_backdated(rows.collect()).await.map(drop)
+    }
+}
+
+/// Turns the refusal of a single value into a note. Other errors concern all data.
+fn note_refusal(stored: Result<(), StorageError>, left_out: &mut Omissions) -> Result<(), OpsError> {
+    match stored.map_err(OpsError::from) {
+        Err(error) if !error.is_unavailable() => {
+            left_out.add(error.text());
+            Ok(())
+        }
+        stored => stored,
+    }
+}
