@@ -29,6 +29,7 @@ use crate::{
 /// Adds the routed operations of all crates to `table`. The REST API and the CLI are both generated from this list.
 pub fn declare(table: &mut impl Table) {
     ops::declare(table);
+    import::declare(table);
     backup::operations::declare(table);
     certificates::declare(table);
 }

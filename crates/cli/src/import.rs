@@ -9,8 +9,9 @@ use clap::Args;
 use import::{
     openfire::{Count, Openfire, Options, Progress, Report},
     records::{Batch, Outcome},
+    server::ImportRecords,
 };
-use ops::{Printout, imports::ImportRecords, one_line};
+use ops::{Printout, one_line};
 use text::Text;
 
 use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};

@@ -7,8 +7,10 @@ use std::{
     slice,
 };
 
-use import::xep0227::reader::{self, AccountReader, ArchiveFile, Found};
-use ops::accounts::{ImportAccounts, ImportArchive, ImportResult, OmittedData, RefusedAccount};
+use import::{
+    accounts::{ImportAccounts, ImportArchive, ImportResult, OmittedData, RefusedAccount},
+    xep0227::reader::{self, AccountReader, ArchiveFile, Found},
+};
 use protocol::{Element, ns};
 use text::Text;
 

@@ -1,6 +1,5 @@
 //! `hearth account export` and `import`: accounts as lines of JSON or as XEP-0227 documents.
 
-use backup::copy_download;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{File, OpenOptions},
@@ -11,15 +10,13 @@ use std::{
     thread,
 };
 
+use backup::copy_download;
 use clap::Args;
-use ops::{
-    PAGE_MAX, Page,
-    accounts::{
-        AccountRecord, EXISTING_NAMED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
-        RefusedAccount,
-    },
-    properties::ShowProperty,
+use import::accounts::{
+    AccountRecord, EXISTING_NAMED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
+    RefusedAccount,
 };
+use ops::{PAGE_MAX, Page, properties::ShowProperty};
 use text::{Text, Translatable as _, counted};
 
 use crate::{Client, Commands, Failure, account::Selection, portable, tree::Handmade};

@@ -146,7 +146,7 @@ impl Server {
             return Some(account);
         }
         let (host, name) = (self.router.hosts().id(bare.domain())?, bare.local()?);
-        let keys = ops::accounts::password_keys(PASSWORD, ITERATIONS).ok()?;
+        let keys = import::accounts::password_keys(PASSWORD, ITERATIONS).ok()?;
         let id = self.router.storage().accounts().create(host, name, &keys).await;
         let account = self.router.accounts().get_or_insert(id.ok()??, bare);
         if name == "chief" {

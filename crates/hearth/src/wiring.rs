@@ -163,6 +163,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     };
     Services {
         subsystems: Subsystems::default()
+            .with(Arc::new(import::server::RunningImport::default()))
             .with(Arc::new(Logins::new(
                 storage.clone(),
                 authenticator.clone(),
@@ -180,7 +181,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             })))
             .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
             .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
-        import: ops::imports::RunningImport::default(),
         authenticator: authenticator.clone(),
         chat_page: links.chat_page.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),

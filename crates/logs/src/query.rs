@@ -115,7 +115,7 @@ pub const SWITCHED_LEVELS_MAX: usize = 16;
 
 /// Modules whose level can be changed. Third-party crates are excluded: from `debug` on, their lines may contain
 /// secrets.
-pub const LOG_TARGETS: [&str; 34] = [
+pub const LOG_TARGETS: [&str; 35] = [
     "acme",
     "api",
     "archive",
@@ -133,6 +133,7 @@ pub const LOG_TARGETS: [&str; 34] = [
     "files",
     "hearth",
     "http",
+    "import",
     "jobs",
     "logins",
     "muc",

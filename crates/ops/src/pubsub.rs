@@ -4,7 +4,7 @@
 use protocol::{Element, ns, xep::pubsub::NodeConfig};
 use storage::{ItemStart, PubsubNode};
 
-use crate::{lookup::prepared_or_same, operation::prelude::*};
+use crate::{export, lookup::prepared_or_same, operation::prelude::*};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ListPubsubNodes>();
@@ -334,10 +334,7 @@ impl Operation for ExportPubsubNode {
 
     async fn run(self, cx: Call<'_>) -> Result<PublishedItems, OpsError> {
         let node = find_node(cx, &self.owner, &self.node).await?;
-        let items = import::xep0227::items_element(
-            &self.node,
-            &import::xep0227::published_items(&cx.storage, &node, &mut 0).await?,
-        );
+        let items = export::items_element(&self.node, &export::published_items(&cx.storage, &node, &mut 0).await?);
         let xml = Element::new("pubsub", ns::PUBSUB).child(items).to_xml();
         Ok(PublishedItems { xml })
     }

@@ -16,7 +16,6 @@ use crate::{
     chat_page::ChatPage,
     cluster::Clustering,
     federation::{ComponentControl, RemoteServerControl},
-    imports::RunningImport,
     invitations::Invitations,
     properties::Properties,
     rooms::RoomControl,
@@ -44,8 +43,6 @@ pub struct Services {
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
     pub files: files::Files,
-    /// The import that the console has started on this server.
-    pub import: RunningImport,
     /// Webhooks, feeds, hooks and rules.
     pub integrations: Arc<integrations::Integrations>,
     /// Links of invitations.

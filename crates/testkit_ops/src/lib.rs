@@ -120,6 +120,7 @@ impl Parts {
         let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
             subsystems: Subsystems::default()
+                .with(Arc::new(import::server::RunningImport::default()))
                 .with(Arc::new(Logins::new(
                     storage.clone(),
                     authenticator.clone(),
@@ -141,7 +142,6 @@ impl Parts {
                     properties.clone(),
                     Arc::new(NoFiles),
                 ))),
-            import: ops::imports::RunningImport::default(),
             chat_page: ChatPage::new(ChatPageParts {
                 directories: Vec::new(),
                 domains: Arc::default(),

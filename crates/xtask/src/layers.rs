@@ -46,11 +46,11 @@ const POSITIONS: &[(&str, Position)] = &[
     ("pubsub", Layer(4)),
     ("sources", Layer(4)),
     ("integrations", Layer(4)),
-    ("import", Layer(4)),
     ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),
     ("certificates", Layer(6)),
+    ("import", Layer(6)),
     ("backup", Layer(7)),
     ("logins", Layer(7)),
     ("diagnostics", Layer(8)),
@@ -94,6 +94,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "sources",
             "integrations",
             "ops",
+            "import",
             "backup",
             "certificates",
             "api",
@@ -116,9 +117,17 @@ const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[("protocol", &["tokio", "mio"
 const ONLY: &[(&str, &[&str])] = &[
     (
         "console",
-        &["ops", "text", "secure_random", "logins", "backup", "certificates"],
+        &[
+            "ops",
+            "text",
+            "secure_random",
+            "import",
+            "logins",
+            "backup",
+            "certificates",
+        ],
     ),
-    ("api", &["ops", "logins", "backup", "certificates"]),
+    ("api", &["ops", "import", "logins", "backup", "certificates"]),
 ];
 
 /// Forbidden dependencies in the workspace, one sentence each.

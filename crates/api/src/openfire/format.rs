@@ -4,9 +4,10 @@ use axum::{
     http::{StatusCode, header::CONTENT_TYPE},
     response::{IntoResponse as _, Response},
 };
+use import::openfire::parse_xml;
 use ops::{
     OpsError,
-    openfire_api::{Element, Refusal, parse_xml},
+    openfire_api::{Element, Refusal},
 };
 use serde_json::{Map, Value, json};
 

@@ -1,12 +1,13 @@
 //! Sessions, messages, properties, health, the cluster and the audit log
 
 use axum::http::StatusCode;
+use import::openfire::Counterpart;
 use ops::{
     Actor, Operation as _, Services,
     accounts::{ListOfflineMessages, ShowAccount},
     audit::ListAuditLog,
     cluster::{ListNodes, Node, ShowCluster},
-    openfire_api::{Counterpart, ListValues, SetValues},
+    openfire_api::{ListValues, SetValues},
     properties::{ListProperties, SetProperty, UnsetProperty},
     server::ShowServer,
     sessions::{Announce, CloseSessions, ListSessions, Session},

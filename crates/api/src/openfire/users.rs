@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use axum::http::StatusCode;
+use import::openfire::ReplaceVcard;
 use ops::{
     accounts::{
         Account, AddAccount, Contact, DeleteAccount, ListAccounts, ListContacts, LockAccount, Password, RemoveContact,
         SetPassword, ShowAccount, UnlockAccount,
     },
     groups::ListGroupsOfAccount,
-    openfire_api::{ListValues, ListValuesOfAccounts, PutContact, ReadVcard, ReplaceVcard, SetNames, SetValues},
+    openfire_api::{ListValues, ListValuesOfAccounts, PutContact, ReadVcard, SetNames, SetValues},
 };
 use serde_json::{Value, json};
 

@@ -2,10 +2,8 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
-use ops::{
-    Operation as _, OpsError,
-    imports::{ImportState, OpenfireOptions, ShowImport, StartImport, StopImport},
-};
+use import::server::{ImportState, OpenfireOptions, ShowImport, StartImport, StopImport};
+use ops::{Operation as _, OpsError};
 
 use crate::{
     error_page::rendered_with,

@@ -5,7 +5,8 @@ use axum::{
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
     response::{IntoResponse, Response},
 };
-use ops::{Download, Operation as _, accounts::ExportAccount};
+use import::accounts::ExportAccount;
+use ops::{Download, Operation as _};
 
 use crate::{
     page_request::{Answer, PageRequest},

@@ -12,6 +12,7 @@
 //! | system properties | `properties` |
 //! | addresses, and a new domain | `addresses` |
 //! | records, one file for each subject | `convert/` |
+//! | XML bodies of the Openfire REST API | `rest` |
 //! | batches for the target | `transfer` |
 //! | counts and notes for the operator | `report`, `plugins` |
 
@@ -23,6 +24,7 @@ mod location;
 mod plugins;
 mod properties;
 mod report;
+mod rest;
 mod security;
 mod tables;
 mod transfer;
@@ -41,6 +43,7 @@ use tables::Tables;
 
 pub use convert::Counterpart;
 pub use report::{Count, NoteGroup, Report};
+pub use rest::{ReplaceVcard, parse_xml};
 
 /// Versions of Openfire's schema that can be read: those of 3.6 to 5.2.
 const SCHEMAS: RangeInclusive<i64> = 20..=40;

@@ -29,18 +29,15 @@ use futures_util::{
 };
 use protocol::{Jid, stream::Limits};
 use storage::{AccountId, Credentials, Lock, LogId, RosterItem, Storage, StorageError};
-use text::StaticText;
 
 pub use archive::{ArchivedMessage, id_at, read_archive, store_archive};
 pub use keys::Keys;
 pub use left_out::Omissions;
 pub use lenient::{LenientXml, parse_leniently};
-pub use nodes::{NodeData, items_element, load as load_nodes, published_items, store_node};
+pub use nodes::{NodeData, load as load_nodes, store_node};
+pub use ops::export::{PORTABLE_MAX_BYTES, too_large};
 pub use read::{ParsedAccounts, document as read};
 
-/// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for
-/// PEP data and offline messages of one account.
-pub const PORTABLE_MAX_BYTES: usize = 32 * 1024 * 1024;
 /// Upper limit for the nesting of a document. Its elements enclose stanzas that are as deep as a stream allows.
 pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;
 /// Upper limit for elements and texts in an imported document.
@@ -160,15 +157,6 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
         }
     }
     Ok(Some(data))
-}
-
-/// The error for data that is larger than a document may be.
-#[must_use]
-pub fn too_large() -> StorageError {
-    StorageError::TooLarge {
-        what: StaticText("the document, in bytes,"),
-        limit: PORTABLE_MAX_BYTES,
-    }
 }
 
 /// Parser limits for an imported document.

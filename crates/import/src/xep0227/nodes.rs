@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ops::export::{items_element, published_items};
 use protocol::{
     Element, Jid, ns,
-    stream::tree,
     xep::{
         data_forms::{Form, FormKind},
         pubsub::{
@@ -14,17 +14,15 @@ use protocol::{
     },
 };
 use storage::{
-    AccountId, ItemStart, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubAffiliation, PubsubItem, PubsubNode,
-    PubsubSubscription, Storage, StorageError,
+    AccountId, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubAffiliation, PubsubItem, PubsubNode, PubsubSubscription,
+    Storage, StorageError,
 };
 use text::text;
 
-use super::{Omissions, PORTABLE_MAX_BYTES, pep, read::shown, too_large};
+use super::{Omissions, pep, read::shown};
 
 /// Nodes read from the database at a time.
 const NODES_AT_ONCE: u32 = 50;
-/// Items read from the database at a time.
-const ITEMS_AT_ONCE: u32 = 50;
 /// Upper limit for the items of an imported node. No server lets a node collect more.
 const ITEMS_MAX: u32 = 1_000_000;
 
@@ -62,7 +60,7 @@ fn bare(jid: &str) -> &str {
 /// Reads all nodes of an account. `bytes` grows by the size of their items.
 ///
 /// # Errors
-/// If they are larger than [`PORTABLE_MAX_BYTES`], or the database fails.
+/// If they are larger than [`super::PORTABLE_MAX_BYTES`], or the database fails.
 #[crate::boxed]
 pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
     let (mut nodes, mut after) = (Vec::new(), String::new());
@@ -132,46 +130,6 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         change.subscribe(&stored, bare(&subscription.jid), subscription).await?;
     }
     change.commit().await
-}
-
-/// Reads all items of a node, the oldest first. `bytes` grows by their size, up to [`PORTABLE_MAX_BYTES`].
-///
-/// # Errors
-/// If they are larger, or the database fails.
-#[crate::boxed]
-pub async fn published_items(
-    storage: &Storage,
-    node: &PubsubNode,
-    bytes: &mut usize,
-) -> Result<Vec<PubsubItem>, StorageError> {
-    let (mut items, mut after) = (Vec::new(), 0);
-    loop {
-        let start = ItemStart::After(after);
-        let rows = storage.pubsub().items(node, start, ITEMS_AT_ONCE).await?;
-        let Some(last) = rows.last() else {
-            return Ok(items);
-        };
-        after = last.ordinal;
-        *bytes += rows.iter().map(|item| item.payload.len()).sum::<usize>();
-        if *bytes > PORTABLE_MAX_BYTES {
-            return Err(too_large());
-        }
-        items.extend(rows);
-    }
-}
-
-/// Items as a client gets them (XEP-0060 §6.5.2).
-#[must_use]
-pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
-    let items = items.iter().map(|item| {
-        Element::new("item", ns::PUBSUB)
-            .attr("id", &item.id)
-            .attr("publisher", &item.publisher)
-            .children_from(tree::parse(&item.payload, "").ok())
-    });
-    Element::new("items", ns::PUBSUB)
-        .attr("node", node)
-        .children_from(items)
 }
 
 /// The elements for all nodes.

@@ -1,13 +1,10 @@
 //! Creation of accounts.
 
 use protocol::Jid;
-use storage::{AccountId, Creation, Credentials, HostId, Lookalikes, NewAccount, OriginKind};
+use storage::{AccountId, Creation, HostId, Lookalikes, NewAccount};
 
 use super::{Account, ShowAccount, new_card};
 use crate::{Success, accounts::Password, lookup::account_address, operation::prelude::*};
-
-/// Accounts that an import creates in one transaction. Nobody else can create accounts of the host meanwhile.
-pub(super) const ACCOUNTS_AT_ONCE: usize = 100;
 
 /// Create an account.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -105,50 +102,24 @@ impl Operation for CheckNewAccount {
 }
 
 /// Note for the audit log if look-alike names are allowed.
-pub(super) fn lookalike_note(is_allowed: bool) -> Option<String> {
+pub fn lookalike_note(is_allowed: bool) -> Option<String> {
     is_allowed.then(|| "look-alike names allowed".to_owned())
 }
 
 /// Creates accounts in the database.
-pub(super) struct Creator<'a> {
-    pub(super) cx: Call<'a>,
+pub struct Creator<'a> {
+    cx: Call<'a>,
     /// Whether new names may look like existing ones.
     allows_lookalikes: bool,
-    /// Whether the message archives of imported accounts follow in other requests. The accounts are then created
-    /// without their private and published data and their messages. Another import of them completes them.
-    pub(super) expects_archives: bool,
 }
 
 /// The id of a new account; `None` if the name is taken.
-pub(super) type Made = Result<Option<AccountId>, OpsError>;
-
-/// An account that an import can create.
-pub(super) struct Candidate {
-    pub(super) jid: Jid,
-    pub(super) local: String,
-    pub(super) host: HostId,
-    pub(super) credentials: Credentials,
-    pub(super) lock: Option<storage::Lock>,
-}
-
-impl Candidate {
-    /// Created with its lock, so nobody can log in before the lock is set.
-    pub(super) fn to_new(&self) -> NewAccount<'_> {
-        NewAccount {
-            lock: self.lock.as_ref(),
-            source: OriginKind::Import,
-            ..NewAccount::open(self.host, &self.local, &self.credentials)
-        }
-    }
-}
+pub type Made = Result<Option<AccountId>, OpsError>;
 
 impl<'a> Creator<'a> {
-    pub(super) fn new(cx: Call<'a>, allows_lookalikes: bool) -> Self {
-        Self {
-            cx,
-            allows_lookalikes,
-            expects_archives: false,
-        }
+    /// Creates accounts on behalf of the actor of `cx`.
+    pub fn new(cx: Call<'a>, allows_lookalikes: bool) -> Self {
+        Self { cx, allows_lookalikes }
     }
 
     /// Checks the address of a new account. Returns it with its localpart and host.
@@ -171,7 +142,7 @@ impl<'a> Creator<'a> {
     }
 
     /// Creates an account in the database; `None` if the name is taken.
-    pub(super) async fn make(&self, jid: &Jid, new: NewAccount<'_>) -> Made {
+    async fn make(&self, jid: &Jid, new: NewAccount<'_>) -> Made {
         match self.cx.storage.accounts().add(&self.with_name_rule(new)).await? {
             Creation::Made(id) => Ok(Some(id)),
             Creation::Taken => Ok(None),
@@ -184,7 +155,7 @@ impl<'a> Creator<'a> {
     ///
     /// # Errors
     /// If the database does not answer. Problems with single accounts are part of the result.
-    pub(super) async fn make_many(&self, accounts: &[(&Jid, NewAccount<'_>)]) -> Result<Vec<Made>, OpsError> {
+    pub async fn make_many(&self, accounts: &[(&Jid, NewAccount<'_>)]) -> Result<Vec<Made>, OpsError> {
         let mut made = Vec::with_capacity(accounts.len());
         for accounts in accounts.chunk_by(|(_, one), (_, next)| one.host == next.host) {
             let new: Vec<NewAccount<'_>> = accounts.iter().map(|(_, new)| self.with_name_rule(*new)).collect();

@@ -9,22 +9,19 @@ mod creation;
 mod devices;
 mod held;
 mod jobs;
-mod keys;
 mod list;
 mod offline;
 mod person;
-mod portable;
 mod record;
 mod recovery;
 mod registrations;
 mod search;
-mod transfer;
 mod vcard;
 
 pub(crate) use self::jobs::jobs;
 pub use self::{
-    archive::*, bulk::*, change::*, contacts::*, count::*, creation::*, devices::*, held::*, keys::*, list::*,
-    offline::*, person::*, portable::*, record::*, registrations::*, search::*, transfer::*, vcard::*,
+    archive::*, bulk::*, change::*, contacts::*, count::*, creation::*, devices::*, held::*, list::*, offline::*,
+    person::*, record::*, registrations::*, search::*, vcard::*,
 };
 use crate::operation::prelude::*;
 
@@ -66,10 +63,6 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ApproveAccount>();
     table.add_with_command::<RejectAccount>();
     table.add_with_command::<LiftLimits>();
-    table.add::<ExportAccounts>();
-    table.add_download::<ExportAccount>("application/xml");
-    table.add::<ImportAccounts>();
-    table.add::<ImportArchive>();
 }
 
 /// The entry in the audit log for a change of an account.

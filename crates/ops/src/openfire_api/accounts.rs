@@ -72,34 +72,6 @@ impl Operation for ReadVcard {
     }
 }
 
-/// Replace the vCard of an account, as its own client would.
-#[derive(Debug)]
-pub struct ReplaceVcard {
-    /// Bare JID of the account.
-    pub jid: String,
-    /// The vCard; `None` empties it.
-    pub xml: Option<String>,
-}
-
-impl Operation for ReplaceVcard {
-    const NAME: &str = "account.vcard.replace";
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[];
-    type Output = ();
-
-    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
-    }
-
-    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        let card = import::xep0227::parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
-        let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
-        let (card, _) = card.ok_or_else(|| OpsError::Field(text!("this is not an XEP-0054 vCard")))?;
-        cx.sessions.change(&found.jid, found.account.id, card).await
-    }
-}
-
 /// Add or change a contact with its subscription. The roster of the contact does not change.
 #[derive(Debug)]
 pub struct PutContact {

@@ -19,7 +19,6 @@ use transport::Network;
 use crate::{accounts::Password, operation::prelude::*};
 
 pub use accounts::*;
-pub use import::openfire::Counterpart;
 pub use protocol::Element;
 pub use rooms::*;
 
@@ -152,12 +151,6 @@ impl Call<'_> {
                 .check_new_password(name, password.reveal(), is_administrator)?),
         }
     }
-}
-
-/// Parses the body of a request; `None` if it is not well-formed XML.
-#[must_use]
-pub fn parse_xml(xml: &str) -> Option<Element> {
-    import::xep0227::parse_leniently(xml, "").ok().map(|(root, _)| root)
 }
 
 /// The normalised localpart for a user name, which may have characters that need the escapes of XEP-0106.

@@ -1,12 +1,9 @@
-use testkit_ops::definition;
-
-use crate::lock_of;
+use import::accounts::{ImportAccounts, OmittedData};
 use ops::{
     OpsError, Page,
     accounts::{
-        BlockForAccount, DeleteAccount, DeleteOfflineMessages, ImportAccounts, ListContacts, ListOfflineMessages,
-        OmittedData, ReadOfflineMessage, RemoveContact, SetContact, SetVcard, ShowAccount, ShowVcard,
-        UnblockForAccount, UnlockAccount, VcardFields,
+        BlockForAccount, DeleteAccount, DeleteOfflineMessages, ListContacts, ListOfflineMessages, ReadOfflineMessage,
+        RemoveContact, SetContact, SetVcard, ShowAccount, ShowVcard, UnblockForAccount, UnlockAccount, VcardFields,
     },
     audit::ListAuditLog,
     groups::{AddMembers, CreateGroup, RemoveMember},
@@ -16,8 +13,9 @@ use storage::{
     AccountId, LogDirection, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubSubscription, RosterItem, StoredMessage,
     Subscription,
 };
+use testkit_ops::definition;
 
-use crate::{Fixture, fixture, local, permissions::of_one};
+use crate::{Fixture, fixture, local, lock_of, permissions::of_one};
 
 async fn id(fixture: &Fixture, local: &str) -> AccountId {
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();

@@ -48,9 +48,10 @@ use std::{
 
 use auth::{Authenticator, SystemRandom};
 use futures_util::TryStreamExt;
+use import::accounts::ExportAccount;
 use ops::{
     Actor, Role, Services,
-    accounts::{AccountLock, AddAccount, ExportAccount, LockAccount, Password},
+    accounts::{AccountLock, AddAccount, LockAccount, Password},
     sessions::{Change, Notified, SessionControl, SessionInfo},
 };
 use protocol::{Element, Jid};

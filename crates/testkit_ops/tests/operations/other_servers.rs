@@ -1,8 +1,9 @@
 //! Imports of accounts as other servers export them.
 
+use import::accounts::ImportAccounts;
 use ops::{
     Page,
-    accounts::{ImportAccounts, ListBlocked, ListOfflineMessages, SearchArchive, ShowAccount, ShowVcard},
+    accounts::{ListBlocked, ListOfflineMessages, SearchArchive, ShowAccount, ShowVcard},
     pubsub::ListPubsubNodes,
 };
 use storage::{RosterItem, Subscription};

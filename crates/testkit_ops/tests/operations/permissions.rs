@@ -1,9 +1,9 @@
-use crate::lock_of;
+use import::accounts::{ExportAccounts, ImportAccounts};
 use ops::{
     Actor, OpsError, Role,
     accounts::{
-        AddAccount, BlockForAccount, CountFailedLogins, DeleteAccount, DeleteOfflineMessages, ExportAccounts,
-        ImportAccounts, ListAccounts, SetPassword, UnlockAccount,
+        AddAccount, BlockForAccount, CountFailedLogins, DeleteAccount, DeleteOfflineMessages, ListAccounts,
+        SetPassword, UnlockAccount,
     },
     hosts::ListDomains,
     properties::{ListProperties, SetProperty, ShowProperty, UnsetProperty, ValueScope},
@@ -12,7 +12,7 @@ use ops::{
 use storage::{FailedLogin, LoginFailure};
 use testkit_ops::grant;
 
-use crate::{administrator, fixture, local, password};
+use crate::{administrator, fixture, local, lock_of, password};
 
 pub(crate) fn of_one() -> Actor {
     administrator("chief@one.example", Role::Host("one.example".to_owned()))

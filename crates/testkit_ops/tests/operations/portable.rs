@@ -1,6 +1,7 @@
 //! Malicious import documents: they are refused, and nothing of them is imported.
 
-use ops::accounts::{ImportAccounts, ListAccounts, PORTABLE_MAX_BYTES, ShowAccount};
+use import::{accounts::ImportAccounts, xep0227::PORTABLE_MAX_BYTES};
+use ops::accounts::{ListAccounts, ShowAccount};
 
 use crate::{fixture, local};
 

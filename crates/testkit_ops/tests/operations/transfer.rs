@@ -1,7 +1,7 @@
-use crate::lock_of;
-use ops::accounts::{AccountLock, AccountRecord, AddAccount, ExportAccounts, ImportAccounts, ImportResult};
+use import::accounts::{AccountRecord, ExportAccounts, ImportAccounts, ImportResult};
+use ops::accounts::{AccountLock, AddAccount};
 
-use crate::{fixture, local, password};
+use crate::{fixture, local, lock_of, password};
 
 fn record(line: &str) -> AccountRecord {
     let mut record: AccountRecord = serde_json::from_str(line).unwrap();

@@ -10,11 +10,11 @@
 use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
 
 use futures_util::TryStreamExt;
-use import::xep0227::reader::{self, AccountReader, ArchiveFile, Found};
-use ops::{
-    Page, Services,
+use import::{
     accounts::{AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportArchive},
+    xep0227::reader::{self, AccountReader, ArchiveFile, Found},
 };
+use ops::{Page, Services};
 use protocol::{Element, Jid, ns};
 use testkit::test_router::jid;
 

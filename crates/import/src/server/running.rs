@@ -1,15 +1,15 @@
 //! An import that the console has started. It runs in the server, which needs access to Openfire's files for that.
 
-use import::{
-    openfire::Openfire,
-    records::{Batch, Outcome},
-};
+use ops::{Subsystem, prelude::*};
 use parking_lot::Mutex;
 
 use super::ImportRecords;
-use crate::operation::prelude::*;
+use crate::{
+    openfire::Openfire,
+    records::{Batch, Outcome},
+};
 
-pub use import::openfire::{Options as OpenfireOptions, Progress, Report};
+pub use crate::openfire::{Options as OpenfireOptions, Progress, Report};
 
 /// The last import on this server. Clones share it.
 #[derive(Clone, Default)]
@@ -48,7 +48,7 @@ impl Operation for StartImport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let mut state = cx.import.0.lock();
+        let mut state = cx.subsystem::<RunningImport>().0.lock();
         if state.as_ref().is_some_and(|state| state.result.is_none()) {
             return Err(OpsError::Refused(text!(
                 "an import is running: wait for it, or stop it"
@@ -62,7 +62,7 @@ impl Operation for StartImport {
                 openfire.transfer(&mut server, self.is_rehearsal).await
             };
             let report = report.await;
-            server.0.import.finish(report.map(Arc::new));
+            server.0.subsystem::<RunningImport>().finish(report.map(Arc::new));
         });
         let (result, task) = (None, task.abort_handle());
         *state = Some(ImportState {
@@ -86,7 +86,7 @@ impl Operation for ShowImport {
     type Output = Option<ImportState>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
-        Ok(cx.import.0.lock().clone())
+        Ok(cx.subsystem::<RunningImport>().0.lock().clone())
     }
 }
 
@@ -105,11 +105,13 @@ impl Operation for StopImport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        cx.import
+        cx.subsystem::<RunningImport>()
             .finish(Err(text!("the import was stopped; start it again to continue")));
         Ok(())
     }
 }
+
+impl Subsystem for RunningImport {}
 
 impl RunningImport {
     fn finish(&self, result: Result<Arc<Report>, Text>) {
@@ -122,7 +124,7 @@ impl RunningImport {
 
 struct Server(Services, Actor);
 
-impl import::openfire::Target for Server {
+impl crate::openfire::Target for Server {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
         let stored = self.0.call(&self.1, ImportRecords::of(batch)).await;
         stored.map_err(|error| error.text())?.outcome()

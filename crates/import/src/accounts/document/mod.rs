@@ -10,12 +10,10 @@ mod quotas;
 mod store;
 
 use futures_util::{StreamExt, TryStreamExt};
-use import::xep0227::{Omissions, too_large};
+use ops::prelude::*;
 
-use super::{ImportResult, OmittedData, creation::Creator};
-use crate::operation::prelude::*;
-
-pub use import::xep0227::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
+use super::{ImportResult, Importer, OmittedData};
+use crate::xep0227::{Omissions, PORTABLE_MAX_BYTES, too_large};
 
 /// Export all data of one account as an XEP-0227 document.
 ///
@@ -40,11 +38,11 @@ impl Operation for ExportAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let found = cx.account(&self.jid).await?;
-        let parts = import::xep0227::export(
+        let parts = crate::xep0227::export(
             &cx.storage,
             found.account.id,
             &found.jid,
-            import::xep0227::PasswordKeys::Included,
+            crate::xep0227::PasswordKeys::Included,
         )
         .await?;
         Ok(parts.ok_or(OpsError::NoAccount(found.jid))?.err_into().boxed())
@@ -80,8 +78,8 @@ impl Operation for ImportArchive {
         let found = cx.account(&self.jid).await?;
         let mut left_out = Omissions::default();
         let messages =
-            import::xep0227::read_archive(&self.archive, &found.jid, &mut left_out).map_err(OpsError::Record)?;
-        import::xep0227::store_archive(&cx.storage, found.account.id, messages).await?;
+            crate::xep0227::read_archive(&self.archive, &found.jid, &mut left_out).map_err(OpsError::Record)?;
+        crate::xep0227::store_archive(&cx.storage, found.account.id, messages).await?;
         let omission = |what| OmittedData {
             jid: found.jid.to_string(),
             what,

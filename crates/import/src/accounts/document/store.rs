@@ -6,19 +6,15 @@
 use std::{mem, thread};
 
 use futures_util::future::try_join_all;
-use import::xep0227::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large};
+use ops::{OpsError, accounts::Made, lookup::account_address};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{AccountId, NewAccount, NewAccountData, PersonNames, StorageError, StoredMessage};
 use text::{Text, Translatable, text};
 
 use super::{incomplete, quotas::ImportQuotas};
 use crate::{
-    OpsError,
-    accounts::{
-        ImportResult, OmittedData, RefusedAccount,
-        creation::{ACCOUNTS_AT_ONCE, Candidate, Creator, Made},
-    },
-    lookup::account_address,
+    accounts::{ACCOUNTS_AT_ONCE, Candidate, ImportResult, Importer, OmittedData, RefusedAccount},
+    xep0227::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large},
 };
 
 /// Contacts and blocked addresses that one transaction stores. Other writers wait for it.
@@ -74,14 +70,14 @@ impl Prepared {
     }
 }
 
-impl Creator<'_> {
+impl Importer<'_> {
     /// Creates the accounts of a document. Existing accounts do not change, unless a source has made them and nobody has
     /// used them yet.
     pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
         if xml.len() > PORTABLE_MAX_BYTES {
             return Err(too_large().into());
         }
-        let accounts = import::xep0227::read(xml).map_err(OpsError::Record)?;
+        let accounts = crate::xep0227::read(xml).map_err(OpsError::Record)?;
         let quotas = self.import_quotas().await?;
         // Each password occupies a processor until its keys are derived.
         let at_once = thread::available_parallelism().map_or(1, usize::from);
@@ -241,7 +237,7 @@ impl Creator<'_> {
                 (&account.candidate.jid, new)
             })
             .collect();
-        self.make_many(&new).await
+        self.creator.make_many(&new).await
     }
 
     fn is_created_incomplete(&self, account: &Prepared) -> bool {
@@ -315,11 +311,11 @@ impl Creator<'_> {
             note_refusal(stored, &mut left_out)?;
         }
         for node in &data.nodes {
-            let stored = import::xep0227::store_node(&self.cx.storage, id, jid, node).await;
+            let stored = crate::xep0227::store_node(&self.cx.storage, id, jid, node).await;
             note_refusal(stored, &mut left_out)?;
         }
         self.store_messages(id, data.messages).await?;
-        import::xep0227::store_archive(&self.cx.storage, id, data.archive).await?;
+        crate::xep0227::store_archive(&self.cx.storage, id, data.archive).await?;
         Ok(left_out)
     }
 
@@ -334,7 +330,7 @@ impl Creator<'_> {
         // The same messages get the same IDs again if the import is interrupted.
         let times = account.created_at.as_microsecond() - BEFORE_CREATION..;
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
-            let message_id = self.cx.storage.clock().backdated_id(import::xep0227::id_at(at, id));
+            let message_id = self.cx.storage.clock().backdated_id(crate::xep0227::id_at(at, id));
             StoredMessage::received(id, message_id, &peer, stanza)
         });
         self.cx.storage.log().add_backdated(rows.collect()).await.map(drop)

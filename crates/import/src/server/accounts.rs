@@ -3,7 +3,7 @@
 use std::thread;
 
 use futures_util::future::join_all;
-use import::records::{Category, Part, RecordKind};
+use ops::prelude::*;
 use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::names_in_vcard};
 use storage::{
     Account, AccountId, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData, NodeOwner,
@@ -14,7 +14,7 @@ use super::{
     Writer,
     change::{Change, deleted_here},
 };
-use crate::operation::prelude::*;
+use crate::records::{Category, Part, RecordKind};
 
 /// What the other server has allowed fits. The limits of this one apply to what users add.
 const NO_QUOTA: ListQuota = ListQuota {

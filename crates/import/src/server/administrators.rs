@@ -5,7 +5,10 @@
 //! login would not help, because whoever guesses the password could make that change.
 
 use auth::PasswordRules;
-use import::records::{Category, Part, Record, RecordKind};
+use ops::{
+    access::{GrantRole, RoleName, weak_password},
+    prelude::*,
+};
 use protocol::sasl::{
     saslprep,
     scram::{DerivedKeys, Hash},
@@ -16,10 +19,7 @@ use super::{
     Writer,
     change::{Change, record_name},
 };
-use crate::{
-    access::{GrantRole, RoleName, weak_password},
-    operation::prelude::*,
-};
+use crate::records::{Category, Part, Record, RecordKind};
 
 /// The password in Openfire's initial schema.
 const DEFAULT_PASSWORD: &str = "admin";

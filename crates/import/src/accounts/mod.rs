@@ -1,19 +1,34 @@
 //! Export and import of accounts, as [`AccountRecord`]s or as a document of XEP-0227.
 
+mod document;
+mod keys;
+mod record;
+
 use std::collections::HashMap;
 
-use protocol::Jid;
-use storage::{HostId, NewAccount};
-
-use super::{
-    ListAccounts,
-    creation::{ACCOUNTS_AT_ONCE, Candidate, Creator, lookalike_note},
-};
-use crate::{
-    accounts::{AccountRecord, Lock},
+use ops::{
+    accounts::{Creator, ListAccounts, Lock, lookalike_note},
     lookup::{account_address, prepared_or_same},
-    operation::prelude::*,
+    prelude::*,
 };
+use protocol::Jid;
+use storage::{Credentials, HostId, NewAccount, OriginKind};
+
+pub use self::{
+    document::{ExportAccount, ImportArchive},
+    keys::password_keys,
+    record::AccountRecord,
+};
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ExportAccounts>();
+    table.add_download::<ExportAccount>("application/xml");
+    table.add::<ImportAccounts>();
+    table.add::<ImportArchive>();
+}
+
+/// Accounts that an import creates in one transaction. Nobody else can create accounts of the host meanwhile.
+const ACCOUNTS_AT_ONCE: usize = 100;
 
 /// Maximum number of existing accounts that the result of an import names.
 pub const EXISTING_NAMED_MAX: usize = 20;
@@ -154,11 +169,14 @@ impl Operation for ImportAccounts {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ImportResult, OpsError> {
-        let mut creator = Creator::new(cx, self.allow_lookalikes);
-        creator.expects_archives = self.archives_follow;
+        let importer = Importer {
+            cx,
+            creator: Creator::new(cx, self.allow_lookalikes),
+            expects_archives: self.archives_follow,
+        };
         let imported = match &self.document {
-            Some(xml) => creator.import_document(xml).await?,
-            None => creator.import_records(&self.records).await?,
+            Some(xml) => importer.import_document(xml).await?,
+            None => importer.import_records(&self.records).await?,
         };
         tracing::info!(actor = %cx.actor, created = imported.created, "accounts were imported");
         Ok(imported)
@@ -167,7 +185,7 @@ impl Operation for ImportAccounts {
 
 impl ImportResult {
     /// Counts an account that already existed, and names it if it is one of the first.
-    pub(super) fn add_existing(&mut self, jid: &str) {
+    fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
         if self.existing_named.len() < EXISTING_NAMED_MAX {
             self.existing_named.push(jid.to_owned());
@@ -175,7 +193,36 @@ impl ImportResult {
     }
 }
 
-impl Creator<'_> {
+/// An account that an import can create.
+struct Candidate {
+    jid: Jid,
+    local: String,
+    host: HostId,
+    credentials: Credentials,
+    lock: Option<storage::Lock>,
+}
+
+impl Candidate {
+    /// Created with its lock, so nobody can log in before the lock is set.
+    fn to_new(&self) -> NewAccount<'_> {
+        NewAccount {
+            lock: self.lock.as_ref(),
+            source: OriginKind::Import,
+            ..NewAccount::open(self.host, &self.local, &self.credentials)
+        }
+    }
+}
+
+/// Imports the accounts of one request.
+struct Importer<'a> {
+    cx: Call<'a>,
+    creator: Creator<'a>,
+    /// Whether the message archives of imported accounts follow in other requests. The accounts are then created
+    /// without their private and published data and their messages. Another import of them completes them.
+    expects_archives: bool,
+}
+
+impl Importer<'_> {
     /// Passwords are replaced by keys one after another. For many accounts, the caller does that before.
     async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
@@ -205,7 +252,7 @@ impl Creator<'_> {
             .flatten()
             .map(|candidate| (&candidate.jid, candidate.to_new()))
             .collect();
-        let mut made = self.make_many(&new).await?.into_iter();
+        let mut made = self.creator.make_many(&new).await?.into_iter();
         for (record, candidate) in records.iter().zip(candidates) {
             let created = candidate.and_then(|candidate| {
                 let id = made.next().expect("each candidate has a result")?;

@@ -1,6 +1,6 @@
 //! Chat rooms. They are written to the database, also while no server runs. A running room then reads itself again.
 
-use import::records::{Category, Part, RecordKind};
+use ops::{prelude::*, rooms::domains_of};
 use protocol::Jid;
 use storage::{RoomAffiliation, RoomConfig, RoomNumber, RoomService};
 
@@ -8,7 +8,7 @@ use super::{
     Writer,
     change::{Change, deleted_here},
 };
-use crate::{operation::prelude::*, rooms::domains_of};
+use crate::records::{Category, Part, RecordKind};
 
 impl Writer<'_> {
     pub(super) async fn store_room(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {

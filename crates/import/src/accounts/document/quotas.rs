@@ -1,9 +1,9 @@
 //! Quotas for imported rosters and block lists.
 
+use ops::OpsError;
 use storage::ListQuota;
 
-use super::Creator;
-use crate::OpsError;
+use super::Importer;
 
 /// Upper limits for an imported account. No server lets an account collect more items. Without its property, the size has
 /// an upper limit, too.
@@ -20,7 +20,7 @@ pub(super) struct ImportQuotas {
     pub(super) usual_contacts: usize,
 }
 
-impl Creator<'_> {
+impl Importer<'_> {
     pub(super) async fn import_quotas(&self) -> Result<ImportQuotas, OpsError> {
         let values = self.cx.properties.effective_values().await?;
         let number = |name: &str| usize::try_from(values.get(name)?.value.as_int()?).ok();

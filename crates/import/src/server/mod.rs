@@ -20,13 +20,13 @@ mod rooms;
 mod running;
 mod settings;
 
-use import::records::{self, Batch, Message, Outcome, RecordKind};
+use ops::{
+    hosts::{AddHost, DeleteHost},
+    prelude::*,
+};
 use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
 
-use crate::{
-    hosts::{AddHost, DeleteHost},
-    operation::prelude::*,
-};
+use crate::records::{self, Batch, Message, Outcome, RecordKind};
 use change::{Change, record_name};
 
 pub use running::*;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use import::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
+use ops::prelude::*;
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 
-use crate::operation::prelude::*;
+use crate::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
 
 /// Identifies a part in its record.
 pub(super) type Key = (Category, String);

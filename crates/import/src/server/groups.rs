@@ -1,13 +1,13 @@
 //! Groups, their members, and the rosters that show them.
 
-use import::records::{Category, Part, RecordKind};
+use ops::{groups::check_name, prelude::*};
 use storage::{Group, GroupConfig, ShownTo};
 
 use super::{
     Writer,
     change::{Change, deleted_here},
 };
-use crate::{groups::check_name, operation::prelude::*};
+use crate::records::{Category, Part, RecordKind};
 
 impl Writer<'_> {
     pub(super) async fn store_group(&self, change: &mut Change<'_>) -> Result<(), OpsError> {

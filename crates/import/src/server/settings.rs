@@ -1,18 +1,18 @@
 //! Settings, sources of accounts and roles. Most are set by their own operations, so the audit log has each of them.
 
-use import::records::{Category, Part};
-use setting::Value;
-use storage::OwnArchiveLimits;
-
-use super::{Writer, change::Change};
-use crate::{
+use ops::{
     access::RevokeRole,
     compliance::EnableCompliance,
-    operation::prelude::*,
+    prelude::*,
     properties::{PropertySource, SetProperty},
     rooms::SetRoomService,
     sources::{SetSource, SourceChange},
 };
+use setting::Value;
+use storage::OwnArchiveLimits;
+
+use super::{Writer, change::Change};
+use crate::records::{Category, Part};
 
 /// Imported properties that restrict access, and whose defaults do not.
 const RESTRICTIONS: [&str; 7] = [
@@ -120,7 +120,7 @@ impl Writer<'_> {
                 self.set_property(&name, &value, entry.as_deref(), is_update).await
             }
             Part::Source { name, settings } => {
-                if !is_update && crate::sources::exists(cx, &host, &name).await? {
+                if !is_update && ops::sources::exists(cx, &host, &name).await? {
                     return Err(OpsError::Refused(text!("already set here")));
                 }
                 let body = SourceChange {

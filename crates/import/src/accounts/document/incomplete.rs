@@ -6,7 +6,7 @@
 
 use storage::{AccountId, Lock, NewAccountData, StorageError};
 
-use crate::accounts::creation::{Candidate, Creator};
+use crate::accounts::{Candidate, Importer};
 
 /// Reason of the lock. Administrators see it.
 const REASON: &str = "its import was not completed: import it again";
@@ -18,7 +18,7 @@ pub(super) fn lock() -> Lock {
     }
 }
 
-impl Creator<'_> {
+impl Importer<'_> {
     /// Finds an existing account whose import was interrupted. An unused account that a source has made becomes one: it
     /// gets `data` and the mark.
     pub(super) async fn find_incomplete(

@@ -1,6 +1,6 @@
 //! Nodes of accounts (PEP), and of the host's publish-subscribe service.
 
-use import::records::{Category, Part};
+use ops::prelude::*;
 use protocol::{
     ns,
     xep::pubsub::{NodeConfig, SubscriptionOptions, known_nodes},
@@ -11,7 +11,7 @@ use super::{
     Writer,
     change::{Change, deleted_here},
 };
-use crate::operation::prelude::*;
+use crate::records::{Category, Part};
 
 impl Writer<'_> {
     pub(super) async fn store_service_node(&self, change: &mut Change<'_>) -> Result<(), OpsError> {

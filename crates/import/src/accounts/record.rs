@@ -1,0 +1,99 @@
+//! An account as one line of JSON: the format for moving accounts between servers and for creating them in bulk.
+
+use auth::PasswordError;
+use ops::{
+    OpsError,
+    accounts::{Lock, Password},
+};
+use serde::{Deserialize, Serialize};
+use storage::{Account, Credentials};
+use text::text;
+
+use super::password_keys;
+use crate::xep0227::Keys;
+
+/// An account to be exported or imported. An imported one has a password or keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccountRecord {
+    /// Bare JID.
+    pub jid: String,
+    /// Password in plain text, only for imports. It is replaced by its SCRAM keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Password>,
+    /// RFC 5802 keys for SCRAM-SHA-1.
+    #[serde(default, rename = "scram-sha-1", skip_serializing_if = "Option::is_none")]
+    pub sha1: Option<Keys>,
+    /// RFC 7677 keys for SCRAM-SHA-256.
+    #[serde(default, rename = "scram-sha-256", skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<Keys>,
+    /// Lock; while it is set, nobody can log in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<Lock>,
+}
+
+impl AccountRecord {
+    /// Record of this account.
+    #[must_use]
+    pub fn of(jid: String, account: &Account, credentials: &Credentials) -> Self {
+        Self {
+            jid,
+            password: None,
+            sha1: credentials.sha1.as_ref().map(Keys::of),
+            sha256: credentials.sha256.as_ref().map(Keys::of),
+            lock: account.lock.as_ref().map(Lock::of),
+        }
+    }
+
+    /// Replaces the password by SCRAM keys with this number of iterations. This takes milliseconds of CPU time, on
+    /// purpose.
+    ///
+    /// # Errors
+    /// If the password is not valid, or the record has keys as well.
+    pub fn derive(&mut self, iterations: u32) -> Result<(), OpsError> {
+        let Some(password) = self.password()? else {
+            return Ok(());
+        };
+        let credentials = password_keys(password.reveal(), iterations).map_err(PasswordError::from)?;
+        self.password = None;
+        self.sha1 = credentials.sha1.as_ref().map(Keys::of);
+        self.sha256 = credentials.sha256.as_ref().map(Keys::of);
+        Ok(())
+    }
+
+    /// Password of the record. None: it has keys.
+    ///
+    /// # Errors
+    /// If the record has a password and keys.
+    pub(crate) fn password(&self) -> Result<Option<&Password>, OpsError> {
+        if self.password.is_some() && (self.sha1.is_some() || self.sha256.is_some()) {
+            return Err(OpsError::Record(text!(
+                "both a password and keys were given: use only one of them"
+            )));
+        }
+        Ok(self.password.as_ref())
+    }
+
+    /// SCRAM keys of the record.
+    ///
+    /// # Errors
+    /// If there are no keys, or they do not fit their mechanism.
+    pub fn credentials(&self) -> Result<Credentials, OpsError> {
+        let sha1 = self
+            .sha1
+            .as_ref()
+            .map(|keys| keys.read(20))
+            .transpose()
+            .map_err(OpsError::Record)?;
+        let sha256 = self
+            .sha256
+            .as_ref()
+            .map(|keys| keys.read(32))
+            .transpose()
+            .map_err(OpsError::Record)?;
+        if sha1.is_none() && sha256.is_none() {
+            return Err(OpsError::Record(text!("no password or keys were given")));
+        }
+        Ok(Credentials { sha1, sha256 })
+    }
+}

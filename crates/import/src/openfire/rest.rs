@@ -1,0 +1,40 @@
+//! The parts of the Openfire REST API that accept the same lenient XML as an import.
+
+use ops::prelude::*;
+use protocol::{Element, ns};
+
+use crate::xep0227::parse_leniently;
+
+/// Replace the vCard of an account, as its own client would.
+#[derive(Debug)]
+pub struct ReplaceVcard {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The vCard; `None` empties it.
+    pub xml: Option<String>,
+}
+
+impl Operation for ReplaceVcard {
+    const NAME: &str = "account.vcard.replace";
+    const NEEDS: Needs = Needs::Change;
+    const EFFECTS: &[Effect] = &[];
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let card = parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
+        let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
+        let (card, _) = card.ok_or_else(|| OpsError::Field(text!("this is not an XEP-0054 vCard")))?;
+        cx.sessions.change(&found.jid, found.account.id, card).await
+    }
+}
+
+/// Parses the body of a request; `None` if it is not well-formed XML.
+#[must_use]
+pub fn parse_xml(xml: &str) -> Option<Element> {
+    parse_leniently(xml, "").ok().map(|(root, _)| root)
+}
