@@ -1,6 +1,6 @@
 # The container image of Hearth. Build it in the top directory of the repository:
 #
-#     docker build --file docker/Dockerfile --tag localhost/hearth:0.1.0 .
+#     docker build --file docker/Dockerfile --tag localhost/hearth:0.2.0-dev .
 #
 # With Podman or Buildah, add `--format docker`, or the image has no health check.
 #

@@ -12,7 +12,7 @@
 name: hearth-cluster
 
 x-hearth: &hearth
-  image: ${IMAGE:-localhost/hearth:0.1.0}
+  image: ${IMAGE:-localhost/hearth:0.2.0-dev}
   env_file: .env
   environment: &environment
     HEARTH_DOMAIN: ${HEARTH_DOMAIN:?write your domain into .env}

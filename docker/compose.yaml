@@ -14,7 +14,7 @@ name: hearth
 
 services:
   hearth:
-    image: ${IMAGE:-localhost/hearth:0.1.0}
+    image: ${IMAGE:-localhost/hearth:0.2.0-dev}
     build:
       context: ..
       dockerfile: docker/Dockerfile
