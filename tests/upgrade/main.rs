@@ -8,6 +8,7 @@
 //! `cluster/rolling.rs` upgrades a running cluster.
 
 mod contents;
+mod mixed_versions;
 mod wrong_key;
 
 use std::fs;
@@ -126,19 +127,26 @@ async fn todays_contents_outlive_a_restart() -> Result<()> {
 
 async fn open_saved(kind: Kind) -> Result<()> {
     for saved in saved_versions()? {
-        let database = databases::fresh(kind).await?;
-        let (home, file) = (home(&database)?, saved.join(file_name(kind)));
-        if kind == Kind::Sqlite {
-            let copy = sqlite_path(&database)?;
-            fs::create_dir_all(copy.parent().context("a directory")?)?;
-            fs::copy(file, copy)?;
-        } else {
-            database.execute(&fs::read_to_string(file)?).await?;
-        }
+        let database = load(kind, &saved).await?;
+        let home = home(&database)?;
         let found = contents::check(&home.start()?).await;
         found.with_context(|| saved.display().to_string())?;
     }
     Ok(())
+}
+
+/// Creates a database from the files that a version has saved.
+async fn load(kind: Kind, saved: &Path) -> Result<TestDatabase> {
+    let database = databases::fresh(kind).await?;
+    let file = saved.join(file_name(kind));
+    if kind == Kind::Sqlite {
+        let copy = sqlite_path(&database)?;
+        fs::create_dir_all(copy.parent().context("a directory")?)?;
+        fs::copy(file, copy)?;
+    } else {
+        database.execute(&fs::read_to_string(file)?).await?;
+    }
+    Ok(database)
 }
 
 fn saved_versions() -> Result<Vec<PathBuf>> {

@@ -194,7 +194,9 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
 pub(crate) fn failure(error: anyhow::Error) -> Failure {
     let text = format!("{error:#}");
     match error.downcast_ref() {
-        None | Some(SchemaError::OldServerRuns { .. }) => Failure::Operation(text),
+        None | Some(SchemaError::OldServerRuns { .. } | SchemaError::NeedsOfflineUpgrade { .. }) => {
+            Failure::Operation(text)
+        }
         // Another try does not help, so systemd must not restart the server.
         Some(_) => Failure::Usage(text),
     }

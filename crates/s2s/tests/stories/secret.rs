@@ -56,7 +56,7 @@ async fn the_stored_secret_holds_only_while_a_node_of_the_earlier_version_runs()
     let mut node = NewServer {
         server_key: "old".to_owned(),
         name: "old".to_owned(),
-        version: "0.1.0".to_owned(),
+        version: "0.0.9".to_owned(),
         protocol_min: 1,
         protocol_max: 1,
         link_key: [0; 32],

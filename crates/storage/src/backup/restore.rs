@@ -98,7 +98,10 @@ impl Restore {
         if found > version && !migrate::takes_rows_of(found, version) {
             return Err(RestoreError::TooOld(found));
         }
-        migrate::run_until(&db, version, now).await?;
+        // Newer tables may take the backup's rows and still reject the program that made it.
+        if found <= version {
+            migrate::run_until(&db, version, now).await?;
+        }
         check_unused(&db, replace).await?;
         let leavers = Leavers::read(&db, found, now).await?;
         let tables = columns::of_version(version).await?;

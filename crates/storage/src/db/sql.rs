@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
 
+use crate::DatabaseKind;
+
 /// A statement with `?` for each parameter. SQLite and PostgreSQL share one text, except where it uses the current
 /// time. MySQL has its own text if the syntax differs.
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +101,15 @@ impl Sql {
     /// The text as it is in the source.
     pub(crate) fn standard(self) -> &'static str {
         self.standard
+    }
+
+    /// The text for one kind of database.
+    pub(crate) fn text(self, kind: DatabaseKind) -> String {
+        match kind {
+            DatabaseKind::Sqlite => self.sqlite().0,
+            DatabaseKind::Postgres => self.postgres().0,
+            DatabaseKind::Mysql => self.mysql().0,
+        }
     }
 
     pub(super) fn sqlite(self) -> AssertSqlSafe<String> {

@@ -32,6 +32,11 @@ pub enum SchemaError {
         /// Name of the table.
         table: String,
     },
+    /// A 0.1.0 server is using the database.
+    NeedsOfflineUpgrade {
+        /// Name of the server.
+        server: String,
+    },
     /// A running server could not use the tables after the missing migrations.
     OldServerRuns {
         /// Name of the server.
@@ -65,6 +70,10 @@ impl Translatable for SchemaError {
             ),
             Self::Foreign { table } => text!(
                 "the database has a table {table} that Hearth did not make. Set database.url to an empty database"
+            ),
+            Self::NeedsOfflineUpgrade { server } => text!(
+                "the server {server} runs Hearth 0.1.0 on this database, or did so a few seconds ago. This version \
+                 needs an offline upgrade: stop all 0.1.0 servers, install the new version on each, then start them"
             ),
             Self::OldServerRuns { server, release } => text!(
                 "the server {server} uses this database, or did so a few seconds ago, and could not use it after the \

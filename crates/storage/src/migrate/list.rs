@@ -25,11 +25,22 @@ pub(super) struct Program {
     pub(super) release: &'static str,
     /// Its newest migration.
     pub(super) schema_version: i64,
+    /// The oldest schema version whose backups can be restored directly into its tables.
+    pub(super) oldest_backup: i64,
 }
 
 const HEARTH_0_1_0: Program = Program {
     release: "0.1.0",
     schema_version: 1,
+    oldest_backup: 1,
+};
+
+const HEARTH_0_2_0: Program = Program {
+    // COMPAT(Hearth, 0.1.0): prints "Run Hearth {release} or newer", which is our only way to advise its operator. The
+    // column holds 64 characters.
+    release: "0.2.0-dev (offline upgrade: stop all 0.1.0 servers first)",
+    schema_version: 28,
+    oldest_backup: 1,
 };
 
 macro_rules! migration {
@@ -74,6 +85,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(25, "change journal", "0025_change_journal.sql", needs HEARTH_0_1_0),
     migration!(26, "grant parents", "0026_grant_parents.sql", needs HEARTH_0_1_0),
     migration!(27, "recovery", "0027_recovery.sql", needs HEARTH_0_1_0),
+    migration!(28, "offline upgrade", "0028_offline_upgrade.sql", needs HEARTH_0_2_0),
 ];
 
 impl Migration {

@@ -3,6 +3,10 @@
 //! Migrations are numbered files that are compiled into the program (`list`). One that has landed is never edited. During
 //! a rolling upgrade, two versions of the program use the tables at the same time, so changes are split (expand → move →
 //! contract). The database records the oldest program that can use it (`schema`).
+//!
+//! 0.1.0 must not share a database with this version. If it runs first, its heartbeat stops our start. If it starts
+//! second, its own schema check rejects migration 28. If both start at once, that migration's constraint on the server
+//! registry lets only one of them proceed.
 
 mod error;
 mod list;
@@ -12,6 +16,7 @@ mod tests;
 
 use std::time::Duration;
 
+use futures_util::TryStreamExt as _;
 use tracing::{info, warn};
 
 pub use self::error::SchemaError;
@@ -68,11 +73,10 @@ pub(crate) fn newest_version() -> i64 {
     newest(MIGRATIONS)
 }
 
-/// Whether tables of the version `found` take rows of an older `version`. They do if the program of that version can
-/// run on them.
+/// Whether tables of the version `found` take rows of an older `version`.
 pub(crate) fn takes_rows_of(found: i64, version: i64) -> bool {
     let mut applied = until(MIGRATIONS, found).iter();
-    found <= newest_version() && applied.all(|migration| migration.needs.schema_version <= version)
+    found <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= version)
 }
 
 /// The backfill sections of the migrations after `version` up to `found`. Rows that are restored into newer tables have
@@ -217,6 +221,11 @@ async fn apply_locked(
 ) -> Result<(), StorageError> {
     let schema = Schema::read(tx, db.kind()).await?;
     schema.check(migrations).await?;
+    if schema.has_table("cluster_node")
+        && let Some(server) = running_0_1_0(tx, db.kind()).await?
+    {
+        return Err(SchemaError::NeedsOfflineUpgrade { server }.into());
+    }
     let missing = &migrations[until(migrations, schema.version).len()..];
     if let Some(release) = release_beyond(missing, schema.version)
         && let Some(server) = running_server(db).await?
@@ -240,6 +249,21 @@ async fn apply_locked(
         schema.record(tx, migration, now).await?;
     }
     Ok(())
+}
+
+/// The name of a 0.1.0 server with a recent heartbeat, which it sends with or without clustering. Unlike
+/// [`running_server`], this covers SQLite, where two data directories can point to one file.
+async fn running_0_1_0(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Option<String>, StorageError> {
+    // ABS: a crashed server's heartbeat lies in the future once the clock has been set back.
+    const SERVERS: Sql = timed!("SELECT name, ABS(" now " - heartbeat_at) FROM cluster_node \
+                                 WHERE version LIKE '0.1.0%' ORDER BY id");
+    let rows: Vec<_> = tx.stream(SERVERS.text(kind)).try_collect().await?;
+    for row in rows {
+        if row.int(1)? < STOPPED_AFTER_MILLIS {
+            return row.text(0).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// The release that the missing migrations need, if programs that know only the present tables are too old for them.

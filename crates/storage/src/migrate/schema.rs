@@ -62,6 +62,10 @@ impl Schema {
         Ok(schema)
     }
 
+    pub(super) fn has_table(&self, name: &str) -> bool {
+        self.columns.contains_key(name)
+    }
+
     /// Checks that a program with these migrations can use the tables, or can upgrade them.
     pub(super) async fn check(&self, migrations: &[Migration]) -> Result<(), StorageError> {
         let Some(last) = self.checksums.get(&self.version) else {

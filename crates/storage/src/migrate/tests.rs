@@ -13,6 +13,7 @@ fn program(count: usize) -> Vec<Migration> {
         needs: Program {
             release,
             schema_version,
+            oldest_backup: schema_version,
         },
         sqlite,
         postgres: "",
@@ -106,4 +107,17 @@ fn only_an_upgrade_that_skips_a_release_needs_stopped_servers() {
         let missing = &migrations[until(&migrations, present).len()..];
         assert_eq!(release_beyond(missing, present), expected, "{present} to {count}");
     }
+}
+
+/// 0.1.0 has the same schema check as this program, and the first 22 migrations.
+#[tokio::test]
+async fn version_0_1_0_rejects_the_upgraded_schema_and_names_the_offline_upgrade() {
+    let db = database().await;
+    let released = until(MIGRATIONS, 22);
+    apply(&db, released, 10).await.unwrap();
+    run(&db, 20).await.unwrap();
+
+    let message = refusal(&db, released).await.to_string();
+    assert!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
+    assert!(takes_rows_of(newest_version(), 22), "its backups can still be restored");
 }

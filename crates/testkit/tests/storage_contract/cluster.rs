@@ -285,7 +285,7 @@ pub(crate) fn server(server_key: &str, addresses: &[&str]) -> NewServer {
     NewServer {
         server_key: server_key.to_owned(),
         name: format!("{server_key} of Verona 🏰"),
-        version: "0.1.0".to_owned(),
+        version: "0.2.0".to_owned(),
         protocol_min: 1,
         protocol_max: 2,
         link_key: [7; 32],
@@ -392,7 +392,7 @@ async fn a_server_registers_its_status_and_addresses(g: Fixture) {
     );
     assert_eq!(
         (there.version.as_str(), there.protocol_min, there.protocol_max),
-        ("0.1.0", 1, 2)
+        ("0.2.0", 1, 2)
     );
     assert_eq!(there.link_key, [7; 32]);
     execute_directly(&g, "UPDATE cluster_node SET status = 42").await;

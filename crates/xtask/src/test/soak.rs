@@ -10,6 +10,10 @@ use crate::metadata::Metadata;
 /// Tests that have a long form.
 const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back)) | (binary(servers) & test(/^directory::/))";
 
+/// Tests that need 0.1.0 as the earlier program, and the filter that selects them instead of [`LONG_TESTS`].
+const MIXED_VERSION_TESTS: &str = "binary_id(tests::upgrade) & test(/^mixed_versions::/)";
+const MIXED_VERSION_FILTER: &str = "mixed_versions";
+
 /// Sizes of the long form: environment variables that the tests read.
 const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_AWAY_SECS", "120"),
@@ -44,11 +48,16 @@ pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
         runner.set("HEARTH_EARLIER_BIN", binary);
     }
 
+    let tests = if options.filters.contains(&MIXED_VERSION_FILTER) {
+        MIXED_VERSION_TESTS
+    } else {
+        LONG_TESTS
+    };
     let mut summary = Summary::new(started.elapsed());
     runner.run(
         &[Phase {
             ignored: "all",
-            ..Phase::new("soak", LONG_TESTS)
+            ..Phase::new("soak", tests)
         }],
         &mut summary,
     )?;

@@ -1,0 +1,138 @@
+//! This version and 0.1.0 never serve the same database, whichever starts first.
+//!
+//! The default tier replays what 0.1.0 writes to the server registry. To run the real program:
+//!
+//! `cargo xtask soak --from a5b0e247 mixed_versions`
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use testkit::databases::{self, Kind, TestDatabase};
+use tests::support::process::Home;
+use tests::support::tools;
+
+use super::{SECRET_KEY, home, load};
+
+/// Values of `cluster_node.status`.
+const STANDALONE: u8 = 0;
+const MEMBER: u8 = 2;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
+    for kind in Kind::ALL {
+        let database = load(kind, &tools::source("upgrade/databases/0.1.0")).await?;
+        register_0_1_0(&database, kind).await?;
+
+        for status in [STANDALONE, MEMBER] {
+            let message = refusal_during_heartbeats(&database, kind, status).await?;
+            ensure!(message.contains("old-node runs Hearth 0.1.0"), "{message}");
+            // systemd retries after this status.
+            ensure!(message.contains("exit status: 1"), "{message}");
+        }
+        let migrated = database.execute("DELETE FROM clock_corrections").await;
+        ensure!(migrated.is_err(), "{kind}: a rejected start has changed the schema");
+
+        // A crashed server leaves its row behind.
+        let crash = "UPDATE cluster_node SET heartbeat_at = heartbeat_at - 60000";
+        database.execute(crash).await?;
+        home(&database)?.start().context(kind)?.stop()?;
+
+        // If it was only suspended, it blocks further starts when it resumes.
+        refusal_during_heartbeats(&database, kind, STANDALONE).await?;
+    }
+    Ok(())
+}
+
+/// 0.1.0 checks the schema, then registers, and only then accepts clients.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn version_0_1_0_cannot_register_after_a_concurrent_upgrade() -> Result<()> {
+    for kind in Kind::ALL {
+        let database = load(kind, &tools::source("upgrade/databases/0.1.0")).await?;
+        home(&database)?.start()?.stop()?;
+
+        let error = register_0_1_0(&database, kind).await.err().context(kind)?;
+        let message = format!("{error:#}");
+        ensure!(message.contains("stop_0_1_0_for_offline_upgrade"), "{message}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a build of 0.1.0"]
+async fn real_0_1_0_and_this_version_exclude_each_other() -> Result<()> {
+    let program = PathBuf::from(std::env::var_os("HEARTH_EARLIER_BIN").context("HEARTH_EARLIER_BIN is not set")?);
+    for (kind, is_clustered) in [
+        (Kind::Sqlite, false),
+        (Kind::Postgres, false),
+        (Kind::Postgres, true),
+        (Kind::Mysql, false),
+        (Kind::Mysql, true),
+    ] {
+        println!("{kind}, clustered: {is_clustered}");
+        let database = databases::fresh(kind).await?;
+        let old = Home::in_cluster(1, database.url())?.with("HEARTH_SECRET_KEY", SECRET_KEY);
+        let new = Home::in_cluster(2, database.url())?.with("HEARTH_SECRET_KEY", SECRET_KEY);
+
+        let old = old.with_program(Some(program.clone())).start()?;
+        if is_clustered {
+            old.home().hearth(&["cluster", "enable"], "")?;
+        }
+        refusal(&new)?;
+        old.home().add_account("juliet", "wherefore art thou")?;
+
+        let (old, _) = old.stop()?;
+        let new = new.start()?;
+        refusal(&old)?;
+        ensure!(new.home().hearth(&["account", "list"], "")?.contains("juliet"));
+    }
+    Ok(())
+}
+
+async fn register_0_1_0(database: &TestDatabase, kind: Kind) -> Result<()> {
+    let link_key = match kind {
+        Kind::Sqlite => "zeroblob(32)",
+        Kind::Postgres => "decode(repeat('00', 32), 'hex')",
+        Kind::Mysql => "REPEAT('0', 32)",
+    };
+    let now = now(kind);
+    let insert = format!(
+        "INSERT INTO cluster_node (id, server_key, name, addresses, version, protocol_min, protocol_max, link_key, \
+         status, registered_at, heartbeat_at) \
+         VALUES (1, 'old', 'old-node', '', '0.1.0', 1, 1, {link_key}, {STANDALONE}, {now}, {now})"
+    );
+    database.execute(&insert).await?;
+    Ok(())
+}
+
+async fn refusal_during_heartbeats(database: &TestDatabase, kind: Kind, status: u8) -> Result<String> {
+    let now = now(kind);
+    let heartbeat = format!("UPDATE cluster_node SET heartbeat_at = {now}, status = {status} WHERE id = 1");
+    database.execute(&heartbeat).await?;
+
+    let home = home(database)?;
+    let mut starting = tokio::task::spawn_blocking(move || refusal(&home));
+    loop {
+        if let Ok(message) = tokio::time::timeout(Duration::from_secs(2), &mut starting).await {
+            return message?.context(kind);
+        }
+        database.execute(&heartbeat).await?;
+    }
+}
+
+/// Runs a server that must fail and explain the offline upgrade. Returns its error.
+fn refusal(home: &Home) -> Result<String> {
+    let error = home.hearth(&["run"], "").err().context("it has run")?;
+    let message = format!("{error:#}");
+    ensure!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
+    Ok(message)
+}
+
+/// SQL for the database's clock, in Unix milliseconds.
+fn now(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Sqlite => "unixepoch() * 1000",
+        Kind::Postgres => "CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS bigint)",
+        Kind::Mysql => "UNIX_TIMESTAMP() * 1000",
+    }
+}
