@@ -7,7 +7,7 @@
 //! | caches shared by all nodes, and locks | `cache` ([`Caches`], [`Cache`], [`Lock`]) |
 //! | one owner for each key, such as a chat room | `cache` ([`Placement`], [`Claim`]) |
 //! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
-//! | requests to one, some or all nodes | `tasks` ([`Tasks`], [`Task`]) |
+//! | requests to one, some or all nodes | `calls` ([`Tasks`], [`Task`]) |
 //! | replicated state: members and cache entries | `state` |
 //! | Raft consensus | `raft` |
 //! | leases: which nodes may act, and until when | `lease`, and this crate's README |
@@ -16,6 +16,7 @@
 //! | discovery of other nodes | `discovery` |
 
 mod cache;
+mod calls;
 mod clock;
 pub mod discovery;
 mod engine;
@@ -27,7 +28,6 @@ mod message_kind;
 mod raft;
 mod settings;
 pub mod state;
-mod tasks;
 pub mod voters;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
@@ -37,6 +37,7 @@ pub use cache::{
     Cache, CacheDescription, CachedValue, Caches, Claim, ClearError, Definition, EntryOwner, EntryText, FoundEntries,
     Info, Lock, Placed, Placement, Search, Ttl, WriteResult,
 };
+pub use calls::{Task, TaskError, TaskTargets, Tasks};
 pub use engine::{
     AskOutcome, Cluster, ClusterHandler, ClusterServices, ClusterStatus, Fence, LinkStats, MemberInfo, MemberStatus,
     Membership, Options, ProposeError, StartError,
@@ -44,4 +45,3 @@ pub use engine::{
 pub use events::{Event, ListenerResult};
 pub use ids::{Group, NodeId};
 pub use settings::Settings;
-pub use tasks::{Task, TaskError, TaskTargets, Tasks};

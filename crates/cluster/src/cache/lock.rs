@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::definition::{Definition, micros};
-use super::handle::Cache;
+use super::entries::Cache;
 use super::registry::{Caches, random_id};
 use super::value::bytes;
 use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};

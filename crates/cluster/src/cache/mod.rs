@@ -7,33 +7,33 @@
 //! | to find | look in |
 //! |---|---|
 //! | cache definitions and statistics | `definition` |
-//! | reading and writing, and the results | `handle`, `value` |
+//! | reading and writing, and the results | `entries`, `value` |
 //! | locks | `lock` |
-//! | one owner for each key, and how long its claim counts | `placement`, `period` |
+//! | one owner for each key, and how long its claim counts | `claims`, `period` |
 //! | searching and clearing a cache from the console | `browse` |
 //! | list of all caches of a process | `registry` |
 //! | storage of the entries: local or in the cluster, and the change between them | `backend`, `publish` |
 
 mod backend;
 mod browse;
+mod claims;
 mod definition;
-mod handle;
+mod entries;
 mod lock;
 mod period;
-mod placement;
 mod publish;
 mod registry;
 mod value;
 
 #[cfg(test)]
-mod placement_tests;
+mod claims_tests;
 #[cfg(test)]
 mod tests;
 
 pub use browse::{ClearError, EntryText, FoundEntries, Search};
+pub use claims::{Claim, Placed, Placement};
 pub use definition::{CacheDescription, Definition, EntryOwner, Info, Ttl};
-pub use handle::Cache;
+pub use entries::Cache;
 pub use lock::Lock;
-pub use placement::{Claim, Placed, Placement};
 pub use registry::Caches;
 pub use value::{CachedValue, WriteResult};

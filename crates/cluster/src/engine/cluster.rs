@@ -16,9 +16,9 @@ use super::heartbeat::{Registered, keep_registered};
 use super::input::{INBOX, Input};
 use super::membership::Membership;
 use crate::cache::Caches;
+use crate::calls::{Task, TaskError, TaskTargets, Tasks};
 use crate::events::{Event, Events, ListenerResult};
 use crate::link::{IdentityError, LinkSettings, PROTOCOL, ProcessKey, RefusedServer, ServerKeys};
-use crate::tasks::{Task, TaskError, TaskTargets, Tasks};
 use crate::{NodeId, Settings};
 
 /// Options for starting the cluster.

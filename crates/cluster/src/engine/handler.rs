@@ -18,8 +18,8 @@ use tokio::runtime::Handle;
 use super::{Fence, Membership};
 use crate::NodeId;
 use crate::cache::Caches;
+use crate::calls::Tasks;
 use crate::state::{Change, Machine};
-use crate::tasks::Tasks;
 
 /// Services that the rest of the server provides. The caches are always updated before the callbacks are called.
 #[derive(Clone)]

@@ -6,7 +6,7 @@
 //! | events from the cluster to the router | `host` |
 //! | requests for BOSH sessions of other nodes | `bosh` |
 //! | format of a session in the cluster's session table | `entry` |
-//! | cluster operations for administrators, on this and other nodes | `operations`, `tasks`, `drain` |
+//! | cluster operations for administrators, on this and other nodes | `operations`, `requests`, `drain` |
 //! | failed logins, shared by all nodes | `failed_logins` |
 //! | logins while the database is away | `outage_logins` |
 //! | start options of the cluster | `options` |
@@ -20,15 +20,15 @@ mod operations;
 mod options;
 pub(crate) mod outage_logins;
 mod peers;
+mod requests;
 mod session_updates;
-mod tasks;
 
 pub(crate) use bosh::BoshForwarding;
 pub(crate) use failed_logins::FailedLogins;
 pub(crate) use host::{ClusterHost, set_standalone};
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
-pub(crate) use tasks::{register_backups, register_jobs};
+pub(crate) use requests::{register_backups, register_jobs};
 
 use std::sync::Arc;
 
@@ -73,8 +73,8 @@ pub(crate) fn services(
     });
     let tasks = Tasks::new();
     drain::register(&tasks);
-    tasks::register(&tasks, router, caches, node_metrics, logs);
-    tasks::register_certificates(&tasks, certificates);
+    requests::register(&tasks, router, caches, node_metrics, logs);
+    requests::register_certificates(&tasks, certificates);
     key.register(&tasks);
     ClusterServices {
         handler: Arc::clone(host) as _,

@@ -20,7 +20,7 @@ use super::{
     drain::Drain,
     failed_logins::{FailedLogins, ForgetFailures},
     host::ClusterHost,
-    tasks::{
+    requests::{
         Announce, AskBackupPart, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect,
         SwitchLevel, cache_infos,
     },

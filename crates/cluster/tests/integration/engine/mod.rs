@@ -3,11 +3,11 @@
 
 mod agreement;
 mod caches;
+mod calls;
+mod claims;
 mod copied_database;
 mod events;
 mod locks;
 mod nodes;
-mod placement;
 mod registry;
 mod switching;
-mod tasks;

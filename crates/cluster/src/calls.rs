@@ -217,5 +217,5 @@ fn bytes(value: &impl Serialize) -> Bytes {
 }
 
 #[cfg(test)]
-#[path = "tasks_tests.rs"]
+#[path = "calls_tests.rs"]
 mod tests;

@@ -1,9 +1,9 @@
-//! Claims on a standalone server. `tests/integration/engine/placement.rs` tests them in a cluster.
+//! Claims on a standalone server. `tests/integration/engine/claims.rs` tests them in a cluster.
 
 #![allow(clippy::unwrap_used)]
 
+use super::claims::CLEANUP_INTERVAL;
 use super::lock::Lock;
-use super::placement::CLEANUP_INTERVAL;
 use super::value::bytes;
 use super::{CacheDescription, Caches, Claim, ClearError, Definition, Placed, Placement, Search};
 use crate::NodeId;
