@@ -27,6 +27,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("limits", Layer(0)),
     ("jobs", Layer(0)),
     ("logs", Layer(0)),
+    ("rpc", Layer(0)),
     ("mail", Layer(1)),
     ("transport", Layer(1)),
     ("storage", Layer(1)),
