@@ -61,7 +61,6 @@ impl Antispam {
     /// Creates the components, and connects them to their counterparts on other nodes.
     #[must_use]
     pub fn new(core: &Core) -> Arc<Self> {
-        core.services.connect(Arc::new(senders::NodeRequests));
         core.services.connect(Arc::new(blocklist::BlocklistService));
 
         let blocklist = Arc::new(ServerBlocklist::new(core));
@@ -94,6 +93,11 @@ impl Antispam {
 
 #[async_trait]
 impl AbuseControl for Antispam {
+    fn register_rpc(&self, router: &Arc<Router>) {
+        senders::register_rpc(router);
+        blocklist::register_rpc(router);
+    }
+
     fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.senders.note_excess(sender, limit);
     }

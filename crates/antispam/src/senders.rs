@@ -11,15 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::future::join_all;
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
-use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
+use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::{
-    Account, ClusterState, ContentBarrier, Context, Core, Flow, Forwarder, Hosts, Router, Service, StanzaView, Trust,
-    TrustPolicy, Verdict, frame, is_solicited,
+    Account, ContentBarrier, Core, Flow, Forwarder, Hosts, Router, StanzaView, Trust, TrustPolicy, Verdict,
+    is_solicited,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::Antispam;
 pub use counts::{SenderCounts, SenderKind, Suspicion};
@@ -35,8 +33,6 @@ pub(crate) const LOG_LINES: Limit = Limit {
     excess: "The line is left out.",
 };
 
-/// Name of the service that answers other nodes.
-const SERVICE: &str = "senders";
 /// Maximum number of senders in a list.
 const LISTED_MAX: usize = 300;
 /// Timeout for the counts of another node.
@@ -51,13 +47,17 @@ pub struct SenderList {
     pub is_complete: bool,
 }
 
-/// Answers other nodes with the counts of this one. It has no domain.
-pub(crate) struct NodeRequests;
+/// Asks another node for its counts.
+#[derive(Serialize, Deserialize)]
+struct ListSenders;
+
+rpc::requests! {
+    "senders.list": ListSenders => Vec<SenderCounts>;
+}
 
 /// Per-origin statistics of senders that write to strangers or hit limits.
 pub struct Senders {
     hosts: Arc<Hosts>,
-    cluster_state: Arc<ClusterState>,
     trust_policy: Arc<TrustPolicy>,
     forwarder: Arc<Forwarder>,
     table: Table,
@@ -68,7 +68,6 @@ impl Senders {
     pub(crate) fn new(core: &Core) -> Self {
         Self {
             hosts: core.hosts.clone(),
-            cluster_state: core.cluster_state.clone(),
             trust_policy: core.trust_policy.clone(),
             forwarder: core.forwarder.clone(),
             table: Table::new(Instant::now()),
@@ -147,15 +146,7 @@ impl Senders {
 
     /// Lists the senders that write to strangers or hit limits, on all nodes.
     pub async fn list(&self) -> SenderList {
-        let ask = |node: u64| async move {
-            let answer = self
-                .forwarder
-                .ask_service(node, SERVICE, &[], REQUEST_TIMEOUT)
-                .await
-                .ok()?;
-            frame::decode::<Vec<SenderCounts>>(node, &answer)
-        };
-        let answers = join_all(self.cluster_state.peers().nodes().into_iter().map(ask)).await;
+        let answers = self.forwarder.call_others(&ListSenders, REQUEST_TIMEOUT).await;
         let is_complete = answers.iter().all(Option::is_some);
         let mut sums: HashMap<String, SenderCounts> = HashMap::new();
         for counts in answers.into_iter().flatten().flatten().chain(self.own_senders()) {
@@ -179,17 +170,9 @@ fn worst(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
     senders
 }
 
-#[async_trait]
-impl Service for NodeRequests {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        Err(Condition::ServiceUnavailable.into())
-    }
-
-    fn name(&self) -> &'static str {
-        SERVICE
-    }
-
-    async fn node_request(&self, cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
-        Some(frame::encode(&Antispam::of(cx.router()).senders.own_senders()))
-    }
+pub(crate) fn register_rpc(router: &Arc<Router>) {
+    let handlers = router.services().rpc();
+    handlers.register_weak(router, |router, _, ListSenders| async move {
+        Antispam::of(&router).senders.own_senders()
+    });
 }

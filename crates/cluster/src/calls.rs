@@ -1,33 +1,20 @@
-//! Typed requests to one, some or all nodes. Each node returns a value or an error, or times out.
+//! Carries [`rpc`] requests to one, some or all nodes, and runs the incoming ones.
 
-use std::collections::HashMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt, join};
-use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use text::{Text, Translatable, text};
+use futures_util::future::join;
+use rpc::{Handlers, Request, RpcError};
+use text::text;
 use tokio::runtime::Handle;
 use tokio::time;
 
-use crate::engine::AskOutcome;
-use crate::{Membership, NodeId, message_kind};
+use crate::{ClusterServices, Membership, NodeId};
 
-/// A request that nodes can carry out.
-pub trait Task: Serialize + DeserializeOwned + Send + 'static {
-    /// Name on the wire. Never reused for another task.
-    const NAME: &'static str;
-    /// Result of the task.
-    type Answer: Serialize + DeserializeOwned + Send;
-}
-
-/// Nodes that a task is sent to.
+/// Nodes that a request is sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TaskTargets {
+pub enum Targets {
     /// All members, including this node. Outside a cluster: only this node.
     All,
     /// All members except this node.
@@ -36,184 +23,72 @@ pub enum TaskTargets {
     These(Vec<NodeId>),
 }
 
-/// Error of one node.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TaskError {
-    /// The node did not answer in time. It may still carry out the task.
-    Timeout,
-    /// The node is not a member, or no longer one.
-    Gone,
-    /// The node's version does not know the task, or has another format for it.
-    Unknown,
-    /// The node could not carry out the task.
-    Failed(Text),
-}
-
-impl Translatable for TaskError {
-    fn text(&self) -> Text {
-        match self {
-            Self::Timeout => text!("it did not answer in time"),
-            Self::Gone => text!("it is not a member of the cluster"),
-            Self::Unknown => text!("its version does not support this request"),
-            Self::Failed(why) => why.clone(),
-        }
-    }
-}
-
-text::impl_display!(TaskError);
-
-/// Handlers for the tasks that this node carries out. Clones share their state.
-#[derive(Clone)]
-pub struct Tasks {
-    handlers: Arc<Mutex<HashMap<&'static str, Handler>>>,
+/// This node's handlers, and the runtime that they run on.
+pub(crate) struct Endpoint {
+    handlers: Handlers,
     runtime: Handle,
 }
 
-type Handler = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Answer> + Send + Sync>;
-type Answer = Result<Bytes, Refusal>;
-
-/// Request on the wire.
-#[derive(Serialize, Deserialize)]
-struct Request<'a> {
-    name: &'a str,
-    task: Bytes,
-}
-
-/// Written to links: append, never reorder.
-#[derive(Serialize, Deserialize)]
-enum Refusal {
-    Unknown,
-    Failed(Text),
-}
-
-impl Tasks {
-    /// Creates an empty set of handlers. They run in the current runtime.
-    #[must_use]
-    pub fn new() -> Self {
+impl Endpoint {
+    pub(crate) fn new(services: &ClusterServices) -> Self {
         Self {
-            handlers: Arc::default(),
-            runtime: Handle::current(),
+            handlers: services.rpc.clone(),
+            runtime: services.handler.runtime().unwrap_or_else(Handle::current),
         }
     }
 
-    /// Registers the handler of a task. Its first argument is the node that sent the task.
-    ///
-    /// # Panics
-    /// If the task already has a handler.
-    pub fn register<T, F>(&self, handle: impl Fn(NodeId, T) -> F + Send + Sync + 'static)
-    where
-        T: Task,
-        F: Future<Output = Result<T::Answer, Text>> + Send + 'static,
-    {
-        let handler = move |from, body: Bytes| match postcard::from_bytes::<T>(&body) {
-            Ok(task) => {
-                let working = handle(from, task);
-                async move { working.await.map(|answer| bytes(&answer)).map_err(Refusal::Failed) }.boxed()
-            }
-            Err(_) => std::future::ready(Err(Refusal::Unknown)).boxed(),
-        };
-        let before = self.handlers.lock().insert(T::NAME, Arc::new(handler));
-        assert!(before.is_none(), "task {} has two handlers", T::NAME);
-    }
-
-    /// Answers a task from another node.
-    pub(crate) async fn answer(&self, from: NodeId, body: Bytes) -> Option<Bytes> {
-        let request: Request<'_> = postcard::from_bytes(&body).ok()?;
-        let answer = self.handle(from, request.name, request.task.clone()).await;
-        Some(bytes(&answer))
-    }
-
-    async fn handle(&self, from: NodeId, name: &str, task: Bytes) -> Answer {
-        let handler = self.handlers.lock().get(name).cloned();
-        let handler = handler.ok_or(Refusal::Unknown)?;
-        // A tokio task of its own, so that a panic does not spread.
-        let working = self.runtime.spawn(async move { handler(from, task).await });
-        working
-            .await
-            .unwrap_or_else(|_| Err(Refusal::Failed(text!("the request caused a panic"))))
-    }
-
-    /// Sends a task to nodes and collects their results.
-    pub(crate) async fn run<T: Task>(
+    /// Sends a request and returns one result for each target.
+    pub(crate) async fn call<R: Request>(
         &self,
         membership: Option<Arc<Membership>>,
         me: NodeId,
-        targets: TaskTargets,
-        task: &T,
+        targets: Targets,
+        request: &R,
         timeout: Duration,
-    ) -> Vec<(NodeId, Result<T::Answer, TaskError>)> {
-        let me = membership.as_ref().map_or(me, |membership| membership.me());
-        let others = || {
-            membership
-                .as_ref()
-                .map_or_else(Vec::new, |membership| membership.others())
-        };
+    ) -> Vec<(NodeId, Result<R::Response, RpcError>)> {
+        let membership = membership.as_deref();
+        let me = membership.map_or(me, Membership::me);
         let (others, includes_me) = match targets {
-            TaskTargets::All => (others(), true),
-            TaskTargets::Others => (others(), false),
-            TaskTargets::These(nodes) => {
+            Targets::All => (membership.map_or_else(Vec::new, Membership::others), true),
+            Targets::Others => (membership.map_or_else(Vec::new, Membership::others), false),
+            Targets::These(nodes) => {
                 let others = nodes.iter().copied().filter(|node| *node != me);
                 (others.collect(), nodes.contains(&me))
             }
         };
-        let body = bytes(task);
-        let (mine, theirs) = join(
-            async {
-                let working = includes_me.then(|| time::timeout(timeout, self.handle(me, T::NAME, body.clone())))?;
-                Some((me, working.await.map_or(Err(TaskError::Timeout), result::<T>)))
-            },
-            ask::<T>(membership.as_deref(), others, &body, timeout),
-        )
-        .await;
-        mine.into_iter().chain(theirs).collect()
+
+        let request = rpc::encode_request(request);
+        let local = async {
+            if !includes_me {
+                return None;
+            }
+            let response = time::timeout(timeout, self.handle(me, request.clone())).await;
+            Some((me, response.map_err(|_| RpcError::Timeout)))
+        };
+        let remote = async {
+            match membership {
+                Some(membership) => membership.ask(others, request.clone(), timeout).await,
+                None => others.into_iter().map(|node| (node, Err(RpcError::Gone))).collect(),
+            }
+        };
+        let (local, remote) = join(local, remote).await;
+
+        let responses = local.into_iter().chain(remote);
+        responses
+            .map(|(node, response)| (node, rpc::decode_response::<R>(node.0, response)))
+            .collect()
     }
-}
 
-impl Default for Tasks {
-    fn default() -> Self {
-        Self::new()
+    /// Handles a request in a task of its own, so that a panic does not spread and a timeout does not cancel it.
+    pub(crate) async fn handle(&self, from: NodeId, request: Bytes) -> Bytes {
+        let handlers = self.handlers.clone();
+        let handling = self
+            .runtime
+            .spawn(async move { handlers.handle(from.0, request).await });
+        handling
+            .await
+            .unwrap_or_else(|_| rpc::encode_failure(text!("the request caused a panic")))
     }
-}
-
-async fn ask<T: Task>(
-    membership: Option<&Membership>,
-    nodes: Vec<NodeId>,
-    task: &Bytes,
-    timeout: Duration,
-) -> Vec<(NodeId, Result<T::Answer, TaskError>)> {
-    let Some(membership) = membership else {
-        return nodes.into_iter().map(|node| (node, Err(TaskError::Gone))).collect();
-    };
-    let request = bytes(&Request {
-        name: T::NAME,
-        task: task.clone(),
-    });
-    let asked = membership.call(message_kind::TASK, nodes, request, timeout).await;
-    asked
-        .into_iter()
-        .map(|(node, asked)| {
-            let answer = match asked {
-                AskOutcome::Answered(body) => postcard::from_bytes(&body).map_or(Err(TaskError::Unknown), result::<T>),
-                AskOutcome::Gone => Err(TaskError::Gone),
-                AskOutcome::TimedOut => Err(TaskError::Timeout),
-            };
-            (node, answer)
-        })
-        .collect()
-}
-
-fn result<T: Task>(answer: Answer) -> Result<T::Answer, TaskError> {
-    match answer {
-        Ok(body) => postcard::from_bytes(&body).map_err(|_| TaskError::Unknown),
-        Err(Refusal::Unknown) => Err(TaskError::Unknown),
-        Err(Refusal::Failed(why)) => Err(TaskError::Failed(why)),
-    }
-}
-
-fn bytes(value: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(value)
-        .expect("plain data can be serialised")
-        .into()
 }
 
 #[cfg(test)]

@@ -1,35 +1,43 @@
+use serde::{Deserialize, Serialize};
+use text::Text;
+
 use super::*;
 
 #[derive(Serialize, Deserialize)]
 struct Add(u32, u32);
 
-impl Task for Add {
+impl Request for Add {
     const NAME: &'static str = "test.add";
-    type Answer = u32;
+    type Response = u32;
 }
 
 #[derive(Serialize, Deserialize)]
 struct Unregistered;
 
-impl Task for Unregistered {
+impl Request for Unregistered {
     const NAME: &'static str = "test.unregistered";
-    type Answer = ();
+    type Response = ();
 }
 
-async fn run_standalone<T: Task>(
-    tasks: &Tasks,
-    targets: TaskTargets,
-    task: T,
-) -> Vec<(NodeId, Result<T::Answer, TaskError>)> {
-    tasks.run(None, NodeId(5), targets, &task, Duration::from_secs(1)).await
+async fn run_standalone<T: Request>(
+    endpoint: &Endpoint,
+    targets: Targets,
+    request: T,
+) -> Vec<(NodeId, Result<T::Response, RpcError>)> {
+    endpoint
+        .call(None, NodeId(5), targets, &request, Duration::from_secs(1))
+        .await
 }
 
 #[tokio::test]
-async fn a_standalone_server_carries_out_all_tasks_itself() {
+async fn a_standalone_server_carries_out_all_requests_itself() {
     time::pause();
-    let tasks = Tasks::new();
-    tasks.register(|from, Add(a, b): Add| async move {
-        assert_eq!(from, NodeId(5));
+    let endpoint = Endpoint {
+        handlers: Handlers::default(),
+        runtime: Handle::current(),
+    };
+    endpoint.handlers.register(|from, Add(a, b): Add| async move {
+        assert_eq!(from, 5);
         match b {
             0 => Err(Text::untranslated("nothing to add")),
             1 => std::future::pending().await,
@@ -38,26 +46,26 @@ async fn a_standalone_server_carries_out_all_tasks_itself() {
         }
     });
     let me = NodeId(5);
-    let failed = |why: Text| Err(TaskError::Failed(why));
-    assert_eq!(run_standalone(&tasks, TaskTargets::All, Add(4, 5)).await, [(me, Ok(9))]);
-    assert_eq!(run_standalone(&tasks, TaskTargets::Others, Add(4, 5)).await, []);
+    let failed = |why: Text| Err(RpcError::Failed(why));
+    assert_eq!(run_standalone(&endpoint, Targets::All, Add(4, 5)).await, [(me, Ok(9))]);
+    assert_eq!(run_standalone(&endpoint, Targets::Others, Add(4, 5)).await, []);
     assert_eq!(
-        run_standalone(&tasks, TaskTargets::All, Add(4, 0)).await,
+        run_standalone(&endpoint, Targets::All, Add(4, 0)).await,
         [(me, failed(Text::untranslated("nothing to add")))]
     );
     assert_eq!(
-        run_standalone(&tasks, TaskTargets::All, Add(4, 1)).await,
-        [(me, Err(TaskError::Timeout))]
+        run_standalone(&endpoint, Targets::All, Add(4, 1)).await,
+        [(me, Err(RpcError::Timeout))]
     );
     assert_eq!(
-        run_standalone(&tasks, TaskTargets::All, Add(4, 2)).await,
+        run_standalone(&endpoint, Targets::All, Add(4, 2)).await,
         [(me, failed(text!("the request caused a panic")))]
     );
-    let both = TaskTargets::These(vec![NodeId(6), me]);
-    let gone = (NodeId(6), Err(TaskError::Gone));
-    assert_eq!(run_standalone(&tasks, both, Add(4, 5)).await, [(me, Ok(9)), gone]);
+    let both = Targets::These(vec![NodeId(6), me]);
+    let gone = (NodeId(6), Err(RpcError::Gone));
+    assert_eq!(run_standalone(&endpoint, both, Add(4, 5)).await, [(me, Ok(9)), gone]);
     assert_eq!(
-        run_standalone(&tasks, TaskTargets::All, Unregistered).await,
-        [(me, Err(TaskError::Unknown))]
+        run_standalone(&endpoint, Targets::All, Unregistered).await,
+        [(me, Err(RpcError::Unknown))]
     );
 }

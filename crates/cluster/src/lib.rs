@@ -7,7 +7,7 @@
 //! | caches shared by all nodes, and locks | `cache` ([`Caches`], [`Cache`], [`Lock`]) |
 //! | one owner for each key, such as a chat room | `cache` ([`Placement`], [`Claim`]) |
 //! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
-//! | requests to one, some or all nodes | `calls` ([`Tasks`], [`Task`]) |
+//! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the crate [`rpc`] |
 //! | replicated state: members and cache entries | `state` |
 //! | Raft consensus | `raft` |
 //! | leases: which nodes may act, and until when | `lease`, and this crate's README |
@@ -37,10 +37,10 @@ pub use cache::{
     Cache, CacheDescription, CachedValue, Caches, Claim, ClearError, Definition, EntryOwner, EntryText, FoundEntries,
     Info, Lock, Placed, Placement, Search, Ttl, WriteResult,
 };
-pub use calls::{Task, TaskError, TaskTargets, Tasks};
+pub use calls::Targets;
 pub use engine::{
-    AskOutcome, Cluster, ClusterHandler, ClusterServices, ClusterStatus, Fence, LinkStats, MemberInfo, MemberStatus,
-    Membership, Options, ProposeError, StartError,
+    Cluster, ClusterHandler, ClusterServices, ClusterStatus, Fence, LinkStats, MemberInfo, MemberStatus, Membership,
+    Options, ProposeError, StartError,
 };
 pub use events::{Event, ListenerResult};
 pub use ids::{Group, NodeId};

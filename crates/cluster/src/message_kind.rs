@@ -1,4 +1,4 @@
-//! Message kinds of requests and one-way messages on the links. A number is never reused.
+//! Message kinds of requests and one-way messages on the links. A number is never reused; 4 and 7 are retired.
 
 /// Lease message. One-way.
 pub(crate) const LEASE: u8 = 1;
@@ -6,13 +6,11 @@ pub(crate) const LEASE: u8 = 1;
 pub(crate) const RAFT: u8 = 2;
 /// Commands for the leader to propose.
 pub(crate) const PROPOSE: u8 = 3;
-/// Request of the rest of the server.
-pub(crate) const ASK: u8 = 4;
 /// Notice of a member that leaves.
 pub(crate) const LEAVE: u8 = 5;
 /// Request of a leader that leaves: stand for election.
 pub(crate) const STAND: u8 = 6;
-/// Task, identified by its name.
-pub(crate) const TASK: u8 = 7;
 /// Keys of the registered servers, for nodes that cannot read the database. One-way.
 pub(crate) const KEYS: u8 = 8;
+/// An [`rpc::Request`].
+pub(crate) const RPC: u8 = 9;

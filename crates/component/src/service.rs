@@ -24,6 +24,8 @@ enum Message<'a> {
     Close(&'a str),
 }
 
+rpc::message!(NAME, Message<'_>);
+
 /// Error for stanzas to a component that is not connected.
 pub(crate) fn not_connected() -> StanzaError {
     StanzaError::with_text(Condition::RemoteServerTimeout, "this component is not connected")
@@ -85,10 +87,10 @@ impl Service for ComponentService {
         NAME
     }
 
-    async fn node_message(&self, _cx: &Context, _node: u64, message: Bytes) {
+    async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
         let Some(server) = self.0.upgrade() else { return };
-        match postcard::from_bytes(&message) {
-            Ok(Message::Stanza(xml)) => {
+        match rpc::decode(node, &message) {
+            Some(Message::Stanza(xml)) => {
                 let Ok(stanza) = Stanza::parse(xml) else { return };
                 let pushed = match server.router.retry_time(&stanza).is_zero() {
                     true => server.push(&stanza).unwrap_or_else(|| Err(not_connected())),
@@ -101,15 +103,15 @@ impl Service for ComponentService {
                         .spawn(async move { router.return_to_sender(&stanza, &error).await });
                 }
             }
-            Ok(Message::Close(domain)) => server.close(domain),
-            Err(error) => tracing::warn!(target: "component", %error, "another node sent an unknown message"),
+            Some(Message::Close(domain)) => server.close(domain),
+            None => {}
         }
     }
 
-    async fn messages_undelivered(&self, _cx: &Context, _node: u64, messages: Vec<Bytes>) {
+    async fn messages_undelivered(&self, _cx: &Context, node: u64, messages: Vec<Bytes>) {
         let Some(server) = self.0.upgrade() else { return };
         for message in messages {
-            if let Ok(Message::Stanza(xml)) = postcard::from_bytes(&message)
+            if let Some(Message::Stanza(xml)) = rpc::decode(node, &message)
                 && let Ok(stanza) = Stanza::parse(xml)
             {
                 server.take_back(&stanza).await;
@@ -129,7 +131,11 @@ impl Server {
             .node_of(domain)
             .filter(|node| *node != self.router.context().node());
         let xml = stanza.to_xml();
-        match node.is_some_and(|node| self.tell(node, &Message::Stanza(xml.as_bytes()))) {
+        match node.is_some_and(|node| {
+            self.router
+                .forwarder()
+                .send_to_service(node, &Message::Stanza(xml.as_bytes()))
+        }) {
             true => Ok(()),
             false => Err(not_connected()),
         }
@@ -157,11 +163,6 @@ impl Server {
     /// Closes the connection of a component to another node.
     pub(crate) fn close_at(&self, node: u64, domain: &str) {
         // If the node is gone, so is the connection.
-        let _ = self.tell(node, &Message::Close(domain));
-    }
-
-    fn tell(&self, node: u64, message: &Message<'_>) -> bool {
-        let message = postcard::to_allocvec(message).expect("it has texts only");
-        self.router.forwarder().send_to_service(node, NAME, &message)
+        let _ = self.router.forwarder().send_to_service(node, &Message::Close(domain));
     }
 }

@@ -3,8 +3,9 @@
 
 use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
-use cluster::{Cluster, NodeId, Task, TaskError, TaskTargets, Tasks};
+use cluster::{Cluster, NodeId, Targets};
 use ops::server::Finding;
+use rpc::{Handlers, RpcError};
 use serde::{Deserialize, Serialize};
 use text::Text;
 
@@ -20,9 +21,8 @@ struct AskProblems {
     checks_again: bool,
 }
 
-impl Task for AskProblems {
-    const NAME: &'static str = "hearth.problems";
-    type Answer = Vec<Problem>;
+rpc::requests! {
+    "hearth.problems": AskProblems => Vec<Problem>;
 }
 
 /// Sent between nodes: append, never reorder.
@@ -36,8 +36,8 @@ struct Problem {
 }
 
 /// Answers the requests of other members.
-pub fn register(tasks: &Tasks, health: HealthMonitor) {
-    tasks.register(move |_, AskProblems { checks_again }| {
+pub fn register(handlers: &Handlers, health: HealthMonitor) {
+    handlers.register(move |_, AskProblems { checks_again }| {
         if checks_again {
             health.check_here();
         }
@@ -51,14 +51,14 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
     let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
     loop {
         let requested = tokio::time::timeout(POLL_INTERVAL, health.requested_elsewhere.notified());
-        let task = AskProblems {
+        let request = AskProblems {
             checks_again: requested.await.is_ok(),
         };
-        let answers = cluster.ask(TaskTargets::Others, &task, Some(POLL_INTERVAL)).await;
+        let answers = cluster.call(Targets::Others, &request, Some(POLL_INTERVAL)).await;
         let problems = answers.into_iter().filter_map(|(node, answer)| match answer {
             Ok(problems) => Some((node, problems)),
             // A member that is slow has not lost its problems.
-            Err(TaskError::Timeout) => known.remove_entry(&node),
+            Err(RpcError::Timeout) => known.remove_entry(&node),
             // It has left, or its version does not know the request.
             Err(_) => None,
         });

@@ -3,14 +3,12 @@
 
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::Context;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
-use crate::{Rooms, service::NAME};
+use crate::Rooms;
 
 /// Maximum number of rooms in a request and in an answer.
 const ROOMS_MAX: usize = 5000;
@@ -46,6 +44,10 @@ enum CountRequest {
     Fullest(usize),
 }
 
+rpc::requests! {
+    "muc.count-occupants": CountRequest => Vec<(String, u32)>;
+}
+
 impl CountTable {
     /// Creates the entry of a room that this node runs from now on.
     pub(crate) fn entry(&self, room: &Jid) -> OccupantCount {
@@ -56,11 +58,9 @@ impl CountTable {
         }
     }
 
-    /// Answers the request of another node; `None` if it cannot be decoded.
-    pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        let request: CountRequest = postcard::from_bytes(request).ok()?;
-        let answer = postcard::to_allocvec(&self.find(&request)).ok()?;
-        Some(answer.into())
+    pub(crate) fn register_rpc(&self, handlers: &rpc::Handlers) {
+        let table = self.clone();
+        handlers.register(move |_, request: CountRequest| std::future::ready(Ok(table.find(&request))));
     }
 
     fn find(&self, request: &CountRequest) -> Vec<(String, u32)> {
@@ -123,23 +123,9 @@ impl Rooms {
 
     async fn ask_nodes(&self, cx: &Context, request: CountRequest, max: usize) -> OccupantCounts {
         let mut rooms = self.count_table().find(&request);
-        let request: Bytes = postcard::to_allocvec(&request)
-            .expect("memory takes every request")
-            .into();
-        let mut asked = JoinSet::new();
-        for node in cx.nodes() {
-            let (cx, request) = (cx.clone(), request.clone());
-            asked.spawn(async move { cx.ask_service(node, NAME, &request, ANSWER_TIMEOUT).await });
-        }
-        let mut is_complete = true;
-        while let Some(answer) = asked.join_next().await {
-            let answer = answer.ok().and_then(Result::ok);
-            let answer: Option<Vec<(String, u32)>> = answer.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-            match answer {
-                Some(others) => rooms.extend(others),
-                None => is_complete = false,
-            }
-        }
+        let answers = cx.call_others(&request, ANSWER_TIMEOUT).await;
+        let is_complete = answers.iter().all(Option::is_some);
+        rooms.extend(answers.into_iter().flatten().flatten());
         OccupantCounts {
             rooms: fullest(rooms, max),
             is_complete,
@@ -163,8 +149,7 @@ mod tests {
     use super::*;
 
     fn numbers(table: &CountTable, request: &CountRequest) -> String {
-        let answer = table.answer(&postcard::to_allocvec(request).unwrap()).unwrap();
-        let rooms: Vec<(String, u32)> = postcard::from_bytes(&answer).unwrap();
+        let rooms = table.find(request);
         let rooms = rooms.iter().map(|(room, count)| format!("{room} {count}"));
         rooms.collect::<Vec<_>>().join(", ")
     }
@@ -187,7 +172,6 @@ mod tests {
         assert_eq!(numbers(&table, &of("heath@rooms.example")), "heath@rooms.example 2");
         drop(heath);
         assert_eq!(numbers(&table, &CountRequest::Fullest(5)), "");
-        assert!(table.answer(b"").is_none());
     }
 
     #[test]

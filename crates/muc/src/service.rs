@@ -324,10 +324,10 @@ impl Rooms {
 
     /// Removes a deleted account from all rooms that are in memory, on all nodes.
     pub(crate) fn forget(&self, cx: &Context, account: &Jid) {
-        let message = Message::Forget(account.clone()).encode();
+        let message = Message::Forget(account.clone());
         for node in cx.nodes() {
             // A node that does not get it is dead, or will be soon.
-            let _ = cx.send_to_service(node, NAME, &message);
+            let _ = cx.send_to_service(node, &message);
         }
         self.0
             .shared
@@ -379,8 +379,8 @@ impl Shared {
     /// Sends the service on another node something about a room. Returns false if that node is dead or too far behind.
     pub(crate) fn send(&self, cx: &Context, node: u64, room: &Jid, content: Content) -> bool {
         let room = room.clone();
-        let message = Message::Room(Packet { room, content }).encode();
-        cx.send_to_service(node, NAME, &message)
+        let message = Message::Room(Packet { room, content });
+        cx.send_to_service(node, &message)
     }
 
     /// Whether a client of this server has no session any more, on any node. Nothing is known of other clients.
@@ -420,10 +420,10 @@ impl Shared {
 /// A remote session enters a room. Any node may have served it before, and may still try to tell it of its removal.
 fn withdraw_removal(cx: &Context, room: Jid, session: Jid) {
     cx.withdraw_removal(&room, &session);
-    let message = Message::Entering { room, session }.encode();
+    let message = Message::Entering { room, session };
     for node in cx.nodes() {
         // A node that does not get it is dead, or will be soon.
-        let _ = cx.send_to_service(node, NAME, &message);
+        let _ = cx.send_to_service(node, &message);
     }
 }
 
@@ -504,7 +504,7 @@ impl Service for Rooms {
     }
 
     async fn node_message(&self, cx: &Context, node: u64, message: Bytes) {
-        match Message::decode(node, &message) {
+        match rpc::decode(node, &message) {
             Some(Message::Room(packet)) => self.0.shared.receive_packet(cx, node, packet),
             Some(Message::Forget(address)) => {
                 self.0
@@ -517,13 +517,13 @@ impl Service for Rooms {
         }
     }
 
-    async fn node_request(&self, _cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
-        self.0.shared.counts.answer(&request)
+    fn register_rpc(&self, handlers: &rpc::Handlers) {
+        self.0.shared.counts.register_rpc(handlers);
     }
 
     async fn messages_undelivered(&self, cx: &Context, node: u64, messages: Vec<Bytes>) {
         for message in messages {
-            if let Some(Message::Room(Packet { room, content })) = Message::decode(node, &message)
+            if let Some(Message::Room(Packet { room, content })) = rpc::decode(node, &message)
                 && let Content::Update(Update { deliveries, .. }) = content
             {
                 let event = RelayEvent::Undelivered { node, deliveries };

@@ -14,7 +14,7 @@ use protocol::{Jid, Stanza};
 use router::SERVICE_MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::logged::Origin;
+use crate::{logged::Origin, service::NAME};
 
 /// Largest stanza that a room takes, in bytes. It fits into a message with its recipients.
 pub(crate) const STANZA_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 6;
@@ -37,6 +37,8 @@ pub(crate) enum Message {
         session: Jid,
     },
 }
+
+rpc::message!(NAME, Message);
 
 /// A message about a room. On one node, owner and relay pass the content directly.
 #[derive(Debug, Serialize, Deserialize)]
@@ -164,24 +166,6 @@ impl Knowledge {
     }
 }
 
-impl Message {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("memory takes every message")
-    }
-
-    /// Decodes a message of another node. `None` and a log line if that has an incompatible version.
-    pub(crate) fn decode(node: u64, bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes)
-            .inspect_err(|error| {
-                tracing::warn!(
-                    target: "muc", server = storage::server_name(node), %error,
-                    "could not decode a message about rooms; check that all nodes run the same version"
-                );
-            })
-            .ok()
-    }
-}
-
 /// JIDs as text.
 mod jid {
     use protocol::Jid;
@@ -299,9 +283,9 @@ mod tests {
                 room: room.clone(),
                 content,
             });
-            let decoded = Message::decode(1, &message.encode()).unwrap();
+            let decoded = rpc::decode::<Message>(1, &rpc::encode(&message)).unwrap();
             assert_eq!(format!("{decoded:?}"), format!("{message:?}"));
         }
-        assert!(Message::decode(1, b"nonsense").is_none());
+        assert!(rpc::decode::<Message>(1, b"nonsense").is_none());
     }
 }

@@ -31,7 +31,7 @@ use crate::{
     owner::Owner,
     random_id,
     service::{self, ServiceRequest, Services},
-    writer::{self, Writer},
+    writer,
 };
 
 /// Cost of informing one account against the sender's rate limit, in bytes.
@@ -473,7 +473,7 @@ impl Feature for Pubsub {
 
     async fn settings_changed(&self, cx: &Context) {
         self.connecting.call_once(|| {
-            cx.connect(Arc::new(Writer(self.engine.clone())));
+            writer::register_rpc(self.engine.clone(), cx);
             cx.resync()
                 .register(Arc::new(legacy::AvatarResync(self.engine.clone())));
         });

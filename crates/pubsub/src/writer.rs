@@ -6,7 +6,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use protocol::{Condition, ErrorType, Jid, Stanza, StanzaError};
-use router::{AskError, Context, Flow, SERVICE_MESSAGE_MAX, Service, async_trait};
+use router::{Context, SERVICE_MESSAGE_MAX};
+use rpc::RpcError;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
@@ -15,16 +17,22 @@ use crate::{
     service::{HostService, ServiceRequest},
 };
 
-/// Name of the service among all that talk to other nodes.
-const NAME: &str = "pubsub";
 /// Time for a change on another server.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time from the arrival of a change until it must have begun here. After [`TIMEOUT`] the sender is told that no server
 /// has answered, and may repeat the change. This is shorter, because the request was sent before that.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Makes changes for the other servers.
-pub(crate) struct Writer(pub(crate) Arc<Engine>);
+/// Asks the writer to make a change. It returns the cost for the sender, or `None` if the stanza is malformed.
+#[derive(Serialize, Deserialize)]
+struct Change {
+    is_guest: bool,
+    stanza: Bytes,
+}
+
+rpc::requests! {
+    "pubsub.change": Change => Option<usize>;
+}
 
 /// The server that makes the changes of an account with a client on this server. It has a client of the account, too,
 /// and so knows the contacts who are online on other servers.
@@ -46,15 +54,21 @@ pub(crate) async fn delegate(
     if writer == cx.node() || request.stanza.from.as_ref().is_none_or(is_own) {
         return None;
     }
-    let encoded = encode(request);
-    if encoded.len() > SERVICE_MESSAGE_MAX {
+    let mut xml = Vec::new();
+    request.stanza.write(&mut xml);
+    if xml.len() >= SERVICE_MESSAGE_MAX {
         return None;
     }
-    match cx.ask_service(writer, NAME, &encoded, TIMEOUT).await {
-        Ok(cost) => Some(Ok(decode_cost(&cost))),
-        // It may have ended, or has an older version.
-        Err(AskError::Gone) => None,
-        Err(AskError::TimedOut) => Some(Err(StanzaError::with_text(
+
+    let change = Change {
+        is_guest: request.is_guest,
+        stanza: xml.into(),
+    };
+    match cx.call(writer, &change, TIMEOUT).await {
+        Ok(Some(cost)) => Some(Ok(cost)),
+        // It has ended, or has no handler yet.
+        Err(RpcError::Gone | RpcError::Unknown) => None,
+        Ok(None) | Err(RpcError::Timeout | RpcError::Failed(_)) => Some(Err(StanzaError::with_text(
             Condition::RemoteServerTimeout,
             "another server of this cluster does not answer; try again later",
         )
@@ -62,55 +76,34 @@ pub(crate) async fn delegate(
     }
 }
 
-/// Whether the sender is a guest, and then the stanza.
-fn encode(request: &ServiceRequest<'_>) -> Vec<u8> {
-    let mut encoded = vec![u8::from(request.is_guest)];
-    request.stanza.write(&mut encoded);
-    encoded
+/// Lets this server make changes for the others.
+pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
+    cx.register_rpc(move |cx, _, change: Change| {
+        let engine = engine.clone();
+        async move { apply(&engine, &cx, &change).await }
+    });
 }
 
-fn decode(encoded: &[u8]) -> Option<(bool, Stanza)> {
-    let (is_guest, stanza) = encoded.split_first()?;
-    Some((*is_guest != 0, Stanza::parse(stanza).ok()?))
-}
-
-fn decode_cost(cost: &[u8]) -> usize {
-    let cost = cost.try_into().map_or(0, u64::from_be_bytes);
-    usize::try_from(cost).unwrap_or(usize::MAX)
-}
-
-#[async_trait]
-impl Service for Writer {
-    /// It has no domain.
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        Ok(())
-    }
-
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
-    async fn node_request(&self, cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
-        let (is_guest, stanza) = decode(&request)?;
-        let deadline = Instant::now() + BEGIN_TIMEOUT;
-        let request = ServiceRequest {
-            stanza: &stanza,
-            is_guest,
-            begins_before: Some(deadline),
-        };
-        let handled = match HostService::find(&self.0, cx, stanza.to.as_ref()?) {
-            Some(service) => service.handle(cx, &request).await,
-            None => pep::change_for_client(&self.0, cx, &stanza, deadline).await,
-        };
-        let cost = match handled {
-            Ok(cost) => cost,
-            Err(error) => {
-                if let Some(answer) = stanza.bounce(&error) {
-                    cx.send(answer).await;
-                }
-                0
+async fn apply(engine: &Arc<Engine>, cx: &Context, change: &Change) -> Option<usize> {
+    let stanza = Stanza::parse(&change.stanza).ok()?;
+    let deadline = Instant::now() + BEGIN_TIMEOUT;
+    let request = ServiceRequest {
+        stanza: &stanza,
+        is_guest: change.is_guest,
+        begins_before: Some(deadline),
+    };
+    let handled = match HostService::find(engine, cx, stanza.to.as_ref()?) {
+        Some(service) => service.handle(cx, &request).await,
+        None => pep::change_for_client(engine, cx, &stanza, deadline).await,
+    };
+    let cost = match handled {
+        Ok(cost) => cost,
+        Err(error) => {
+            if let Some(answer) = stanza.bounce(&error) {
+                cx.send(answer).await;
             }
-        };
-        Some(Bytes::copy_from_slice(&(cost as u64).to_be_bytes()))
-    }
+            0
+        }
+    };
+    Some(cost)
 }

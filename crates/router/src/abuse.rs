@@ -12,6 +12,9 @@ use crate::{Account, Context, Router};
 /// Receives signs of abuse, and enforces quotas on actions other than sending a stanza.
 #[async_trait]
 pub trait AbuseControl: Any + Send + Sync {
+    /// Registers the handlers for requests of other nodes. Called once, by [`Router::new`].
+    fn register_rpc(&self, router: &Arc<Router>);
+
     /// See [`Router::note_excess`].
     fn note_excess(&self, sender: &Jid, limit: &'static Limit);
 

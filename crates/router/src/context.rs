@@ -6,13 +6,12 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use protocol::{Jid, Stanza, StanzaError, sasl::anonymous::is_guest_name};
 use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError,
-    Router, Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
+    Account, AnswerPermit, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, Router,
+    Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
     directory::Sessions, unavailable,
 };
 
@@ -101,14 +100,6 @@ impl Context {
         if let Some(service) = self.router.services().find(occupant.domain()) {
             service.withdraw_removal(room, occupant);
         }
-    }
-
-    /// Connects a service with the same service on other nodes: [`Services::connect`](crate::Services::connect).
-    ///
-    /// # Panics
-    /// If another service has the name.
-    pub fn connect(&self, service: Arc<dyn Service>) {
-        self.router.services().connect(service);
     }
 
     /// Runs a task for a feature. [`Router::settled`] waits for it.
@@ -352,22 +343,8 @@ impl Context {
     /// Sends a message to the same service on another node:
     /// [`Forwarder::send_to_service`](crate::Forwarder::send_to_service).
     #[must_use]
-    pub fn send_to_service(&self, node: u64, service: &str, message: &[u8]) -> bool {
-        self.router.forwarder.send_to_service(node, service, message)
-    }
-
-    /// Asks the same service on another node: [`Forwarder::ask_service`](crate::Forwarder::ask_service).
-    ///
-    /// # Errors
-    /// If the node is gone, does not answer in time, or does not understand the request.
-    pub async fn ask_service(
-        &self,
-        node: u64,
-        service: &str,
-        request: &[u8],
-        limit: Duration,
-    ) -> Result<Bytes, AskError> {
-        self.router.forwarder.ask_service(node, service, request, limit).await
+    pub fn send_to_service<M: rpc::Message>(&self, node: u64, message: &M) -> bool {
+        self.router.forwarder.send_to_service(node, message)
     }
 
     /// Starts work that [`Router::settled`] waits for, until the guard is dropped.

@@ -158,8 +158,8 @@ pub use message_store::{MessageLog, read_stored, stored_bytes};
 pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
-    ActivityGate, AskError, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
-    Membership, Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
+    ActivityGate, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor, Membership,
+    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
     TransferError, TransferredSession, Transfers, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
@@ -194,7 +194,9 @@ pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts,
 
 /// The encoding of frames, for extensions that send or store values of their own.
 pub mod frame {
-    pub use crate::peers::frame::{bytes, decode, encode};
+    pub use rpc::encode;
+
+    pub use crate::peers::frame::bytes;
 }
 
 /// Limits that this crate enforces.
@@ -300,8 +302,7 @@ impl Router {
         let own_requests = Arc::new(OwnRequests::new(&core));
         let membership = Arc::new(Membership::new(&core, &extensions.device_hooks));
 
-        core.services.connect(Arc::new(trace::NodeRequests));
-        Arc::new(Self {
+        let router = Arc::new(Self {
             storage: core.storage,
             hosts: core.hosts,
             services: core.services,
@@ -335,7 +336,12 @@ impl Router {
             hook_queues: published::HookQueues::default(),
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,
-        })
+        });
+
+        peers::register_rpc(&router);
+        trace::register_rpc(&router);
+        router.abuse_control.register_rpc(&router);
+        router
     }
 
     /// The database.

@@ -20,7 +20,7 @@ pub type AnswerPermit = Box<dyn Send + Sync>;
 /// Receives the stanzas for one or more domains.
 ///
 /// A service that has passed [`Services::connect`] can also talk to the same service on the other nodes of a cluster.
-/// Both sides choose their own encoding.
+/// It declares what it sends with [`rpc::message!`] and [`rpc::requests!`].
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
     /// Handles a stanza whose recipient has a domain of this service. An error is returned to the sender.
@@ -83,11 +83,8 @@ pub trait Service: Send + Sync + 'static {
     /// in order and at most once. The next one waits until this returns, so work that takes long needs a task.
     async fn node_message(&self, _cx: &Context, _node: u64, _message: Bytes) {}
 
-    /// Answers a request of the same service on another node: [`Context::ask_service`]. `None` if the request cannot
-    /// be decoded. Requests are answered concurrently, and do not wait for messages.
-    async fn node_request(&self, _cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
-        None
-    }
+    /// Registers the handlers for requests of other nodes. Called by [`Services::connect`].
+    fn register_rpc(&self, _handlers: &rpc::Handlers) {}
 
     /// Handles messages of this service that a node did not get, in their order. If the node is gone, this comes
     /// before [`Service::nodes_changed`].
@@ -125,6 +122,7 @@ pub struct Services {
     remote: OnceLock<Arc<dyn Service>>,
     /// Services that talk to other nodes. There are few, and they stay.
     connected: RwLock<Vec<Arc<dyn Service>>>,
+    rpc: rpc::Handlers,
 }
 
 /// Services that are not accounts. They come and go while the server runs.
@@ -155,6 +153,7 @@ impl Services {
             others: Arc::default(),
             remote: OnceLock::new(),
             connected: RwLock::default(),
+            rpc: rpc::Handlers::default(),
         }
     }
 
@@ -196,7 +195,14 @@ impl Services {
         let mut connected = self.connected.write();
         let is_taken = connected.iter().any(|other| other.name() == service.name());
         assert!(!is_taken, "two services have the name {}", service.name());
+        service.register_rpc(&self.rpc);
         connected.push(service);
+    }
+
+    /// The handlers of the router and its services. The cluster dispatches to them.
+    #[must_use]
+    pub fn rpc(&self) -> &rpc::Handlers {
+        &self.rpc
     }
 
     /// All services that talk to other nodes.

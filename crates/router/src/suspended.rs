@@ -9,16 +9,12 @@ use std::{
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Session, SessionEntry, SessionTable,
-    bind::Holder,
-    peers::frame::{self, Request},
-};
+use crate::{Session, SessionEntry, SessionTable, bind::Holder, peers::frame::LongestSuspended};
 
 /// Timeout for another node to name its session. The login waits for it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Answer to [`Request::LongestSuspended`].
+/// Answer to [`LongestSuspended`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SuspendedSession {
     generation: u64,
@@ -58,14 +54,13 @@ impl SessionTable {
         if entries.is_empty() {
             return Vec::new();
         }
-        let request = frame::encode(&Request::LongestSuspended {
-            account: account.bare_str(),
-        });
+        let request = LongestSuspended {
+            account: account.bare_str().to_owned(),
+        };
         let nodes = self.cluster_state.nodes_of(account);
-        let answers = self.cluster_state.peers().ask(nodes, request, REQUEST_TIMEOUT).await;
+        let answers = self.cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
         let named = answers.into_iter().filter_map(|(node, answer)| {
-            let longest: Option<SuspendedSession> = frame::decode(node, &answer.ok()?)?;
-            let SuspendedSession { generation, micros } = longest?;
+            let SuspendedSession { generation, micros } = answer.ok()??;
             let entry = entries
                 .iter()
                 .find(|entry| (entry.node, entry.generation) == (node, generation))?;

@@ -160,6 +160,7 @@ impl Server {
             stopping: CancellationToken::new(),
         });
         let service = Arc::new(RemoteService(Arc::downgrade(&server)));
+        server.register_rpc();
         router.services().connect(service.clone());
         router.services().set_remote(service);
         server.stored_secret().await?;

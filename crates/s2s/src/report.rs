@@ -1,12 +1,10 @@
 //! Connections with other servers, for operators. Every node has its own, and tells the others when they ask.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::task::JoinSet;
+use serde::{Deserialize, Serialize};
 
-use crate::{DomainName, Proof, Server, service::NAME};
+use crate::{DomainName, Proof, Server};
 
 /// Timeout for the answer of another node.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,21 +78,32 @@ pub struct StreamCounts {
     pub waiting: usize,
 }
 
-/// Request to another node.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-enum NodeRequest {
-    /// Its connections: a list of [`RemoteConnection`].
-    List,
-    /// Closes its connections with a domain and its subdomains. The answer is their number.
-    Close(String),
-    /// Asks whether it derives its dialback secret. An earlier version cannot decode this.
-    DerivesSecret,
+rpc::requests! {
+    "s2s.list": ListConnections => Vec<RemoteConnection>;
+    "s2s.close": CloseConnections => usize;
+    "s2s.derives-secret": DerivesSecret => ();
 }
+
+/// Asks a node for its connections.
+#[derive(Serialize, Deserialize)]
+struct ListConnections;
+
+/// Asks a node to close its connections with a domain and its subdomains. It returns their number.
+#[derive(Serialize, Deserialize)]
+struct CloseConnections(String);
+
+/// Asks whether a node derives its dialback secret.
+#[derive(Serialize, Deserialize)]
+struct DerivesSecret;
 
 impl Server {
     /// Lists the connections of all nodes.
     pub async fn connections(self: &Arc<Self>) -> RemoteConnections {
-        let answers = self.ask_all::<Vec<RemoteConnection>>(&NodeRequest::List).await;
+        let answers = self
+            .router
+            .context()
+            .call_others(&ListConnections, ANSWER_TIMEOUT)
+            .await;
         let is_complete = answers.iter().all(Option::is_some);
         let mut connections = self.own_connections();
         connections.extend(answers.into_iter().flatten().flatten());
@@ -121,43 +130,25 @@ impl Server {
 
     /// Closes the connections with a domain and its subdomains, on all nodes. Returns their number.
     pub async fn close_connections(self: &Arc<Self>, domain: &DomainName) -> usize {
-        let answers = self.ask_all::<usize>(&NodeRequest::Close(domain.to_string())).await;
+        let request = CloseConnections(domain.to_string());
+        let answers = self.router.context().call_others(&request, ANSWER_TIMEOUT).await;
         self.close_own(domain) + answers.into_iter().flatten().sum::<usize>()
     }
 
     /// Number of other nodes that derive their dialback secret.
     pub(crate) async fn count_deriving_nodes(self: &Arc<Self>) -> usize {
-        let answers = self.ask_all::<bool>(&NodeRequest::DerivesSecret).await;
+        let answers = self.router.context().call_others(&DerivesSecret, ANSWER_TIMEOUT).await;
         answers.into_iter().flatten().count()
     }
 
-    /// Answers the request of another node; `None` if it cannot be decoded.
-    pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        let answer = match postcard::from_bytes::<NodeRequest>(request).ok()? {
-            NodeRequest::List => postcard::to_allocvec(&self.own_connections()),
-            NodeRequest::Close(domain) => postcard::to_allocvec(&self.close_own(&domain.parse().ok()?)),
-            NodeRequest::DerivesSecret => postcard::to_allocvec(&true),
-        };
-        answer.ok().map(Bytes::from)
-    }
-
-    /// Asks all other nodes. `None`: a node does not answer.
-    async fn ask_all<T: DeserializeOwned>(self: &Arc<Self>, request: &NodeRequest) -> Vec<Option<T>> {
-        let request = Bytes::from(postcard::to_allocvec(request).expect("it has texts only"));
-        let mut asked = JoinSet::new();
-        for node in self.router.context().nodes() {
-            let (server, request) = (self.clone(), request.clone());
-            asked.spawn(async move {
-                server
-                    .router
-                    .forwarder()
-                    .ask_service(node, NAME, &request, ANSWER_TIMEOUT)
-                    .await
-            });
-        }
-        let decode = |answer: Bytes| postcard::from_bytes(&answer).ok();
-        let answers = asked.join_all().await;
-        answers.into_iter().map(|answer| answer.ok().and_then(decode)).collect()
+    pub(crate) fn register_rpc(self: &Arc<Self>) {
+        let handlers = self.router.services().rpc();
+        handlers.register_weak(self, |server, _, ListConnections| ready(server.own_connections()));
+        handlers.register_weak(self, |server, _, CloseConnections(domain)| {
+            let domain = domain.parse::<DomainName>();
+            ready(domain.map_or(0, |domain| server.close_own(&domain)))
+        });
+        handlers.register(|_, DerivesSecret| ready(Ok(())));
     }
 
     fn own_connections(&self) -> Vec<RemoteConnection> {

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Name of the service among all that talk to other nodes.
-pub(crate) const NAME: &str = "s2s";
+const NAME: &str = "s2s";
 
 /// Message to the same service of another node. Earlier versions ignore all of them.
 #[derive(Serialize, Deserialize)]
@@ -24,6 +24,8 @@ enum Message<'a> {
     /// The server of this domain has connected, so it may be reachable again.
     Retry(&'a str),
 }
+
+rpc::message!(NAME, Message<'_>);
 
 /// Receives the stanzas for other servers. The router has it as long as it runs.
 pub(crate) struct RemoteService(pub(crate) Weak<Server>);
@@ -71,14 +73,10 @@ impl Service for RemoteService {
         NAME
     }
 
-    async fn node_message(&self, _cx: &Context, _node: u64, message: Bytes) {
-        if let (Some(server), Ok(Message::Retry(remote))) = (self.0.upgrade(), postcard::from_bytes(&message)) {
+    async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
+        if let (Some(server), Some(Message::Retry(remote))) = (self.0.upgrade(), rpc::decode(node, &message)) {
             server.links.retry(remote);
         }
-    }
-
-    async fn node_request(&self, _cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
-        self.0.upgrade()?.answer(&request)
     }
 
     async fn nodes_changed(&self, _cx: &Context) {
@@ -92,10 +90,9 @@ impl Server {
     /// Ends the pause of the links to a domain on all nodes, because its server is back.
     pub(crate) fn retry_everywhere(&self, remote: &str) {
         self.links.retry(remote);
-        let message = postcard::to_allocvec(&Message::Retry(remote)).expect("it has texts only");
         for node in self.router.context().nodes() {
             // A node that does not get it tries again after its pause.
-            let _ = self.router.forwarder().send_to_service(node, NAME, &message);
+            let _ = self.router.forwarder().send_to_service(node, &Message::Retry(remote));
         }
     }
 

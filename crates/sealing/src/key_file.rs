@@ -14,10 +14,11 @@ use std::{
     time::Duration,
 };
 
-use cluster::{Cluster, MemberStatus, NodeId, Task, TaskTargets, Tasks};
+use cluster::{Cluster, MemberStatus, NodeId, Targets};
 use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
 use text::{Text, text};
@@ -45,14 +46,12 @@ struct Current {
     is_unsaved: bool,
 }
 
-/// Task that asks a server for the key with this ID.
+/// Asks a server for the key with this ID. The response is in hexadecimal, or `None` if the server lacks the key.
 #[derive(Serialize, Deserialize)]
 struct AskKey(KeyId);
 
-impl Task for AskKey {
-    const NAME: &'static str = "hearth.secret_key";
-    /// The key in hexadecimal; `None` if the server does not have it.
-    type Answer = Option<String>;
+rpc::requests! {
+    "hearth.secret_key": AskKey => Option<String>;
 }
 
 /// Timeout for asking the other servers.
@@ -94,11 +93,11 @@ impl KeyFile {
         cluster.is_some_and(|cluster| cluster.status().member_status == MemberStatus::Joining)
     }
 
-    /// Registers the task that sends the key to other cluster members. Links are encrypted, and both ends are
+    /// Registers the handler that sends the key to other cluster members. Links are encrypted, and both ends are
     /// authenticated.
-    pub fn register(&self, tasks: &Tasks) {
+    pub fn register(&self, handlers: &Handlers) {
         let store = self.clone();
-        tasks.register(move |_, AskKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
+        handlers.register(move |_, AskKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
     }
 
     /// Allows asking the other servers of this cluster.
@@ -217,7 +216,7 @@ impl KeyStore for KeyFile {
                 return Some(key);
             }
             let cluster = self.cluster.get()?.upgrade()?;
-            let answers = cluster.ask(TaskTargets::Others, &AskKey(id), Some(TIMEOUT)).await;
+            let answers = cluster.call(Targets::Others, &AskKey(id), Some(TIMEOUT)).await;
             answers
                 .into_iter()
                 .filter_map(|(_, answer)| SecretKey::parse(&answer.ok()??))
@@ -247,9 +246,7 @@ impl KeyStore for KeyFile {
                 .collect();
             let count = others.len();
             // A server outside of the cluster cannot be asked, so it may have the key.
-            let answers = cluster
-                .ask(TaskTargets::These(others), &AskKey(id), Some(TIMEOUT))
-                .await;
+            let answers = cluster.call(Targets::These(others), &AskKey(id), Some(TIMEOUT)).await;
             let without_key = answers.iter().filter(|(_, answer)| matches!(answer, Ok(None)));
             without_key.count() == count
         })

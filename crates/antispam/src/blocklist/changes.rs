@@ -9,16 +9,16 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::join_all;
 use protocol::{Condition, StanzaError};
 use router::{Context, Flow, Router, Service};
+use serde::{Deserialize, Serialize};
 use storage::StorageError;
 
 use super::{Hits, Removed, Rules};
 use crate::{Antispam, ServerBlocklist};
 
 /// Name of the service among all that talk to other nodes.
-pub(super) const NAME: &str = "blocklist";
+const NAME: &str = "blocklist";
 /// Time in which another node must have applied a change.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which hits are stored.
@@ -80,17 +80,11 @@ impl ServerBlocklist {
         version: Option<i64>,
     ) -> Result<(Removed, bool), StorageError> {
         let version = version.unwrap_or(i64::MAX);
-        let (request, nodes) = (version.to_be_bytes(), self.cluster_state.peers().nodes());
-        let asked = nodes
-            .into_iter()
-            .map(|node| self.forwarder.ask_service(node, NAME, &request, NODE_TIMEOUT));
-        let (here, answers) = tokio::join!(self.apply_here(router, version), join_all(asked));
+        let asked = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
+        let (here, answers) = tokio::join!(self.apply_here(router, version), asked);
         let (mut removed, mut have_all_answered) = (here?, true);
         for answer in answers {
-            match answer
-                .ok()
-                .and_then(|answer| postcard::from_bytes::<(u64, u64)>(&answer).ok())
-            {
+            match answer.flatten() {
                 Some((occupants, presences)) => {
                     removed.occupants += occupants;
                     removed.presences += presences;
@@ -154,7 +148,32 @@ impl ServerBlocklist {
     }
 }
 
-/// Answers the requests of other nodes. It has no domain.
+/// Asks a node to apply a change. It returns the numbers of removed occupants and presences; `None` without a database.
+#[derive(Serialize, Deserialize)]
+struct Apply {
+    version: i64,
+}
+
+rpc::requests! {
+    "blocklist.apply": Apply => Option<(u64, u64)>;
+}
+
+pub(crate) fn register_rpc(router: &Arc<Router>) {
+    let handlers = router.services().rpc();
+    handlers.register_weak(router, |router, _, Apply { version }| async move {
+        let blocklist = &Antispam::of(&router).blocklist;
+        let removed = blocklist.apply_here(&router, version).await.ok();
+        removed.map(|removed| (removed.occupants, removed.presences))
+    });
+}
+
+/// Announces that the stored messages of a sender are about to be removed.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Removing;
+
+rpc::message!(NAME, Removing);
+
+/// Receives the messages of other nodes. It has no domain.
 pub(crate) struct BlocklistService;
 
 #[async_trait]
@@ -170,16 +189,5 @@ impl Service for BlocklistService {
     /// Another node removes the stored messages of a sender.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
         Antispam::of(cx.router()).blocklist.note_block();
-    }
-
-    async fn node_request(&self, cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
-        let version = i64::from_be_bytes(request.as_ref().try_into().ok()?);
-        let removed = Antispam::of(cx.router())
-            .blocklist
-            .apply_here(cx.router(), version)
-            .await
-            .ok()?;
-        let answer = postcard::to_allocvec(&(removed.occupants, removed.presences));
-        answer.ok().map(Bytes::from)
     }
 }

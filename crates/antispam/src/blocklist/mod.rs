@@ -32,7 +32,7 @@ use router::{
 };
 use storage::{LogId, Storage, StoredMessage};
 
-pub(crate) use changes::BlocklistService;
+pub(crate) use changes::{BlocklistService, register_rpc};
 pub use removal::Removed;
 pub use rules::BlockRule;
 use rules::Rules;

@@ -10,7 +10,7 @@ use protocol::{Jid, PresenceType, Stanza};
 use router::{Account, Accounts, Blocklist as _, Router, Session, removed_from_room};
 use storage::{Removal, Storage, StorageError};
 
-use super::{Rules, changes::NAME};
+use super::{Rules, changes::Removing};
 use crate::ServerBlocklist;
 
 /// Numbers of things that a block has removed.
@@ -130,7 +130,7 @@ impl ServerBlocklist {
         self.note_block();
         for node in nodes {
             // A node that misses this closes a slow session, whose client then logs in again.
-            let _ = self.forwarder.send_to_service(node, NAME, &[]);
+            let _ = self.forwarder.send_to_service(node, &Removing);
         }
     }
 }

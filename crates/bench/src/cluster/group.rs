@@ -10,7 +10,7 @@ use cluster::link::LinkSettings;
 use cluster::state::{Bound, CacheId, Change, Machine};
 use cluster::{
     Cache, CacheDescription, Caches, Cluster, ClusterHandler, ClusterServices, Definition, EntryOwner, Fence,
-    MemberStatus, Membership, NodeId, Options, Settings, Tasks, Ttl, WriteResult,
+    MemberStatus, Membership, NodeId, Options, Settings, Ttl, WriteResult,
 };
 use futures_util::future::{BoxFuture, try_join_all};
 use std::future::ready;
@@ -90,7 +90,7 @@ impl Group {
         let services = ClusterServices {
             handler: Arc::new(NoClients),
             caches,
-            tasks: Tasks::new(),
+            rpc: rpc::Handlers::default(),
         };
         let registry = self.storage.cluster().clone();
         let cluster = Cluster::start(options(number), self.settings.subscribe(), registry, services).await?;
@@ -219,9 +219,5 @@ impl ClusterHandler for NoClients {
 
     fn on_message(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
-    }
-
-    fn on_request(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
-        Box::pin(ready(None))
     }
 }

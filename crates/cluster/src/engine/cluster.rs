@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rpc::{Request, RpcError};
 use storage::{NewServer, NodeStatus, ServerState, StorageError};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -16,7 +17,7 @@ use super::heartbeat::{Registered, keep_registered};
 use super::input::{INBOX, Input};
 use super::membership::Membership;
 use crate::cache::Caches;
-use crate::calls::{Task, TaskError, TaskTargets, Tasks};
+use crate::calls::{Endpoint, Targets};
 use crate::events::{Event, Events, ListenerResult};
 use crate::link::{IdentityError, LinkSettings, PROTOCOL, ProcessKey, RefusedServer, ServerKeys};
 use crate::{NodeId, Settings};
@@ -109,7 +110,7 @@ pub struct Cluster {
     settings: watch::Receiver<Settings>,
     events: Arc<Events>,
     caches: Caches,
-    tasks: Tasks,
+    endpoint: Endpoint,
     runtime: Mutex<Option<Runtime>>,
 }
 
@@ -173,7 +174,9 @@ impl Cluster {
             number,
         ));
         let events = Arc::new(Events::start());
-        let (caches, tasks, settings_for_tasks) = (services.caches.clone(), services.tasks.clone(), settings.clone());
+        let caches = services.caches.clone();
+        let endpoint = Endpoint::new(&services);
+        let own_settings = settings.clone();
         let parts = Parts {
             options,
             settings,
@@ -193,10 +196,10 @@ impl Cluster {
             inbox,
             fence,
             status,
-            settings: settings_for_tasks,
+            settings: own_settings,
             events,
             caches,
-            tasks,
+            endpoint,
             runtime: Mutex::new(Some(runtime)),
         })
     }
@@ -235,20 +238,20 @@ impl Cluster {
         self.events.subscribe(name, listener);
     }
 
-    /// Sends a task to nodes, also to this one if it is a target. Returns one result for each node. The timeout
+    /// Sends a request to nodes, also to this one if it is a target. Returns one result for each node. The timeout
     /// defaults to the one in the settings.
-    pub async fn ask<T: Task>(
+    pub async fn call<T: Request>(
         &self,
-        targets: TaskTargets,
-        task: &T,
+        targets: Targets,
+        request: &T,
         timeout: Option<Duration>,
-    ) -> Vec<(NodeId, Result<T::Answer, TaskError>)> {
+    ) -> Vec<(NodeId, Result<T::Response, RpcError>)> {
         let timeout = timeout.unwrap_or_else(|| {
             let secs = self.settings.borrow().task_timeout_secs;
             Duration::from_secs(u64::from(secs))
         });
         let (membership, me) = (self.caches.membership(), self.status.borrow().node);
-        self.tasks.run(membership, me, targets, task, timeout).await
+        self.endpoint.call(membership, me, targets, request, timeout).await
     }
 
     /// Leaves the cluster and the server registry, within `timeout`. The threads run until [`end`](Self::end).

@@ -3,7 +3,7 @@
 //! A *membership* is the time in which this node belongs to a cluster under one node id. Its callbacks come in this order:
 //!
 //! 1. `on_joined`, then `publish`.
-//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_request`, `on_fenced` and `on_left_out`.
+//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_fenced` and `on_left_out`.
 //! 3. `on_left` if the node leaves. If the others have declared it dead, it joins again with a new node id instead.
 //!
 //! A node is *fenced* while it cannot be sure that it is still a member. It must not serve clients then. Each node has an
@@ -18,7 +18,6 @@ use tokio::runtime::Handle;
 use super::{Fence, Membership};
 use crate::NodeId;
 use crate::cache::Caches;
-use crate::calls::Tasks;
 use crate::state::{Change, Machine};
 
 /// Services that the rest of the server provides. The caches are always updated before the callbacks are called.
@@ -28,8 +27,8 @@ pub struct ClusterServices {
     pub handler: Arc<dyn ClusterHandler>,
     /// Caches.
     pub caches: Caches,
-    /// Handlers for tasks from other nodes.
-    pub tasks: Tasks,
+    /// Handlers for requests from other nodes.
+    pub rpc: rpc::Handlers,
 }
 
 /// Callbacks of the cluster. All callbacks for one membership end before those for the next begin.
@@ -67,11 +66,8 @@ pub trait ClusterHandler: Send + Sync + 'static {
     /// Handles the next message of another member's ordered stream. The following one comes when this future is done.
     fn on_message(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()>;
 
-    /// Runtime for [`ClusterHandler::on_message`] and its connections; `None`: the cluster's own runtime.
+    /// Runtime for [`ClusterHandler::on_message`], its connections and RPC handlers; `None`: the cluster's own runtime.
     fn runtime(&self) -> Option<Handle> {
         None
     }
-
-    /// Answers a request from another member; `None` if the request cannot be decoded.
-    fn on_request(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>>;
 }

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::handler::ClusterServices;
 use super::input::Input;
 use super::proposer::propose_for;
+use crate::calls::Endpoint;
 use crate::lease::Message;
 use crate::link::{Failure, From, LinkEvent, Receiver, ServerKeys};
 use crate::raft::{Consensus, LEADER_TIMEOUT, group_of};
@@ -54,13 +55,12 @@ impl LinkHandler {
         }
         // All other requests are between members. The links have checked that the sender is in this node's group.
         let consensus = consensus.filter(|consensus| from.group == Some(consensus.group()))?;
-        if matches!(kind, message_kind::ASK | message_kind::TASK) && !wait_for_member(&consensus, from.node).await {
+        if kind == message_kind::RPC && !wait_for_member(&consensus, from.node).await {
             return None;
         }
         match kind {
             message_kind::PROPOSE => propose_for(&consensus, &body).await,
-            message_kind::ASK => services.handler.on_request(from.node, body).await,
-            message_kind::TASK => services.tasks.answer(from.node, body).await,
+            message_kind::RPC => Some(Endpoint::new(&services).handle(from.node, body).await),
             message_kind::LEAVE => (consensus.leader() == Some(consensus.me())).then(|| {
                 tokio::spawn(remove_member(consensus, from.node));
                 Bytes::new()

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use rpc::RpcError;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -19,17 +20,6 @@ use crate::link::{CallError, Links, PeerStats};
 use crate::raft::Consensus;
 use crate::state::{Command, Machine, Outcome};
 use crate::{Group, NodeId, message_kind};
-
-/// Result of a request to one member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AskOutcome {
-    /// The member's answer.
-    Answered(Bytes),
-    /// The member is dead or has left.
-    Gone,
-    /// No answer in time. The member may still carry out the request.
-    TimedOut,
-}
 
 /// Progress of this node's Raft log, and statistics of its links. For the console.
 #[derive(Debug, Clone)]
@@ -169,43 +159,41 @@ impl Membership {
         }
     }
 
-    /// Sends a request to members. Returns one result for each.
+    /// The transport of [`rpc`]: sends an encoded request to members, and returns one result for each.
     #[crate::boxed]
-    pub async fn ask(&self, nodes: Vec<NodeId>, request: Bytes, timeout: Duration) -> Vec<(NodeId, AskOutcome)> {
-        self.call(message_kind::ASK, nodes, request, timeout).await
-    }
-
-    /// Like [`Membership::ask`], with a message kind.
-    pub(crate) async fn call(
+    pub async fn ask(
         &self,
-        kind: u8,
         nodes: Vec<NodeId>,
         request: Bytes,
         timeout: Duration,
-    ) -> Vec<(NodeId, AskOutcome)> {
+    ) -> Vec<(NodeId, Result<Bytes, RpcError>)> {
         let deadline = Instant::now() + timeout;
         join_all(nodes.into_iter().map(|node| {
             let request = request.clone();
-            async move { (node, self.call_node(kind, node, request, deadline).await) }
+            async move { (node, self.call_node(node, request, deadline).await) }
         }))
         .await
     }
 
-    async fn call_node(&self, kind: u8, node: NodeId, request: Bytes, deadline: Instant) -> AskOutcome {
+    async fn call_node(&self, node: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RpcError> {
         loop {
             if self.is_over() {
                 // This node has lost its membership. The other one may still be a member.
-                return AskOutcome::TimedOut;
+                return Err(RpcError::Timeout);
             }
             if !self.with_state(|machine| machine.members().contains_key(&node)) {
-                return AskOutcome::Gone;
+                return Err(RpcError::Gone);
             }
-            match self.links.call(node, kind, request.clone(), deadline).await {
-                Ok(answer) => return AskOutcome::Answered(answer),
+            match self
+                .links
+                .call(node, message_kind::RPC, request.clone(), deadline)
+                .await
+            {
+                Ok(answer) => return Ok(answer),
                 Err(CallError::Unreachable | CallError::Busy) if Instant::now() < deadline => {}
                 // Its membership has ended, or is about to be declared ended.
                 Err(CallError::OtherGroup) if Instant::now() < deadline => {}
-                Err(_) => return AskOutcome::TimedOut,
+                Err(_) => return Err(RpcError::Timeout),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }

@@ -38,5 +38,5 @@ mod ticks;
 pub use cluster::{Cluster, ClusterStatus, MemberInfo, MemberStatus, Options, StartError};
 pub use fence::Fence;
 pub use handler::{ClusterHandler, ClusterServices};
-pub use membership::{AskOutcome, LinkStats, Membership};
+pub use membership::{LinkStats, Membership};
 pub use proposer::ProposeError;

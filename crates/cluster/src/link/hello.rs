@@ -10,8 +10,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use super::frame::{HANDSHAKE_VERSION, Header, put};
 use crate::{Group, NodeId};
 
-/// Link protocol versions of this build. Version 1 (Hearth 0.1.0) encodes rooms and logins differently and is rejected.
-pub const PROTOCOL: Protocol = Protocol { lowest: 2, highest: 2 };
+/// Link protocol versions of this build. Earlier ones, such as version 1 of Hearth 0.1.0, are rejected.
+pub const PROTOCOL: Protocol = Protocol { lowest: 3, highest: 3 };
 /// Limit for a node's name and version. Longer texts are cut.
 const MAX_TEXT_BYTES: usize = 255;
 

@@ -4,8 +4,9 @@
 use std::{future::ready, time::Duration};
 
 use certificates::CertificateManager;
-use cluster::{Task, TaskTargets, Tasks};
+use cluster::Targets;
 use protocol::sasl::scram::Hash;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{Text, text};
 use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnected, TlsTarget, TrustAnchors};
@@ -19,14 +20,13 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Serialize, Deserialize)]
 struct AskCertificates;
 
-impl Task for AskCertificates {
-    const NAME: &'static str = "hearth.certificate_hashes";
-    type Answer = Vec<Vec<u8>>;
+rpc::requests! {
+    "hearth.certificate_hashes": AskCertificates => Vec<Vec<u8>>;
 }
 
 /// Answers the requests of other members.
-pub fn register(tasks: &Tasks, certificates: CertificateManager) {
-    tasks.register(move |_, AskCertificates| ready(Ok(hashes(&certificates))));
+pub fn register(handlers: &Handlers, certificates: CertificateManager) {
+    handlers.register(move |_, AskCertificates| ready(Ok(hashes(&certificates))));
 }
 
 /// Makes TLS connections, and judges their certificates.
@@ -153,7 +153,7 @@ impl OwnCertificates {
     async fn ask(tester: &SelfTester) -> Self {
         let answers = tester
             .cluster
-            .ask(TaskTargets::Others, &AskCertificates, Some(ASK_TIMEOUT))
+            .call(Targets::Others, &AskCertificates, Some(ASK_TIMEOUT))
             .await;
         let is_complete = answers.iter().all(|(_, answer)| answer.is_ok());
         let mut hashes = hashes(&tester.certificates);

@@ -1,5 +1,5 @@
 //! Requests for BOSH sessions of other nodes. A client may wait for its response for a minute, and the links between
-//! nodes allow only few tasks at a time. So a task passes on the request, and another one brings the response.
+//! nodes allow only a few RPCs at a time. So one RPC passes on the request, and another one brings the response.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,15 +11,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Task, TaskTargets, Tasks};
+use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Targets};
 use parking_lot::Mutex;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use web::{Bosh, BoshCondition, BoshNodes, BoshResponse, BoxFuture};
 
-/// Timeout for each of the two tasks.
+/// Timeout for each of the two RPCs.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest response that fits into a task.
+/// Largest response that fits into an RPC.
 const RESPONSE_BYTES_MAX: usize = 1_000_000;
 
 /// Passes a request on. The answer means that it has arrived.
@@ -30,11 +31,6 @@ struct Request {
     body: Bytes,
 }
 
-impl Task for Request {
-    const NAME: &'static str = "hearth.bosh-request";
-    type Answer = ();
-}
-
 /// Brings the response.
 #[derive(Serialize, Deserialize)]
 struct Response {
@@ -42,9 +38,9 @@ struct Response {
     response: BoshResponse,
 }
 
-impl Task for Response {
-    const NAME: &'static str = "hearth.bosh-response";
-    type Answer = ();
+rpc::requests! {
+    "hearth.bosh-request": Request => ();
+    "hearth.bosh-response": Response => ();
 }
 
 /// The way between the BOSH sessions of this node and those of the others.
@@ -54,7 +50,7 @@ pub(crate) struct BoshForwarding {
     next_id: AtomicU64,
     /// Clients of this node that wait for another one.
     waiting: Mutex<HashMap<u64, oneshot::Sender<BoshResponse>>>,
-    /// Requests of other nodes that wait for their response. A task may come twice after the loss of a link.
+    /// Requests of other nodes that wait for their response. One may come twice after the loss of a link.
     handling: Mutex<HashSet<(NodeId, u64)>>,
 }
 
@@ -71,8 +67,8 @@ impl Drop for Waiting<'_> {
 }
 
 impl BoshForwarding {
-    /// Registers the tasks. [`BoshForwarding::join`] must follow.
-    pub(crate) fn register(tasks: &Tasks, bosh: &Arc<Bosh>) -> Arc<Self> {
+    /// Registers the handlers. [`BoshForwarding::join`] must follow.
+    pub(crate) fn register(handlers: &Handlers, bosh: &Arc<Bosh>) -> Arc<Self> {
         let forwarding = Arc::new(Self {
             bosh: Arc::downgrade(bosh),
             cluster: OnceLock::new(),
@@ -81,14 +77,15 @@ impl BoshForwarding {
             handling: Mutex::default(),
         });
         let here = Arc::clone(&forwarding);
-        tasks.register(move |from, request: Request| {
+        handlers.register(move |from, request: Request| {
+            let from = NodeId(from);
             if here.handling.lock().insert((from, request.id)) {
                 tokio::spawn(Arc::clone(&here).handle(from, request));
             }
             std::future::ready(Ok(()))
         });
         let here = Arc::clone(&forwarding);
-        tasks.register(move |_, Response { id, response }| {
+        handlers.register(move |_, Response { id, response }| {
             if let Some(client) = here.waiting.lock().remove(&id) {
                 // If the client has gone, it asks again.
                 let _ = client.send(response);
@@ -121,9 +118,9 @@ impl BoshForwarding {
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
             }
             if let Some(cluster) = self.cluster() {
-                let to = TaskTargets::These(vec![from]);
+                let to = Targets::These(vec![from]);
                 // If it does not arrive, the client asks again, and gets it from the session.
-                cluster.ask(to, &Response { id, response }, Some(TIMEOUT)).await;
+                cluster.call(to, &Response { id, response }, Some(TIMEOUT)).await;
             }
         }
         self.handling.lock().remove(&(from, id));
@@ -137,8 +134,8 @@ impl BoshForwarding {
         let (client, response) = oneshot::channel();
         self.waiting.lock().insert(id, client);
         let _waiting = Waiting { forwarding: self, id };
-        let to = TaskTargets::These(vec![node]);
-        let asked = cluster.ask(to, &Request { id, body }, Some(TIMEOUT)).await;
+        let to = Targets::These(vec![node]);
+        let asked = cluster.call(to, &Request { id, body }, Some(TIMEOUT)).await;
         if matches!(asked.first(), Some((_, Ok(())))) {
             let mut status = cluster.watch();
             let lost = async move {

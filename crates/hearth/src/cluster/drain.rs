@@ -1,8 +1,8 @@
-//! Task that drains a server of the cluster: it hands over its sessions, then stops or restarts.
+//! Request that drains a server of the cluster: it hands over its sessions, then stops or restarts.
 
-use cluster::{Task, Tasks};
 use nix::sys::signal::{Signal, raise};
 use ops::cluster::AfterDrain;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::text;
 
@@ -10,15 +10,14 @@ use text::text;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Drain(pub(super) AfterDrain);
 
-impl Task for Drain {
-    const NAME: &'static str = "hearth.drain";
-    type Answer = ();
+rpc::requests! {
+    "hearth.drain": Drain => ();
 }
 
-/// Registers the task. It is requested by an administrator, here or on another server.
-pub(super) fn register(tasks: &Tasks) {
-    tasks.register(|from: cluster::NodeId, Drain(then): Drain| async move {
-        tracing::info!(target: "cluster", from = storage::server_name(from.0), ?then, "draining requested");
+/// Registers the handler. It is requested by an administrator, here or on another server.
+pub(super) fn register(handlers: &Handlers) {
+    handlers.register(|from, Drain(then): Drain| async move {
+        tracing::info!(target: "cluster", from = storage::server_name(from), ?then, "draining requested");
         let signal = match then {
             AfterDrain::Stop => Signal::SIGTERM,
             AfterDrain::Restart => Signal::SIGUSR2,

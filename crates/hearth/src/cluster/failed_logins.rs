@@ -4,10 +4,9 @@
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use auth::{Authenticator, CountedLogin, LoginKind, LoginSource, SharedFailures, SourceFailures};
-use cluster::{
-    Cache, CacheDescription, CachedValue, Caches, Definition, EntryOwner, ProposeError, Task, Tasks, Ttl, state::Bound,
-};
+use cluster::{Cache, CacheDescription, CachedValue, Caches, Definition, EntryOwner, ProposeError, Ttl, state::Bound};
 use futures_util::future::join_all;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{StaticText, counted};
 use tokio::sync::mpsc;
@@ -40,9 +39,8 @@ pub(crate) struct FailedLogins {
 #[derive(Serialize, Deserialize)]
 pub(super) struct ForgetFailures(pub(super) Option<IpAddr>);
 
-impl Task for ForgetFailures {
-    const NAME: &'static str = "hearth.forget-failures";
-    type Answer = ();
+rpc::requests! {
+    "hearth.forget-failures": ForgetFailures => ();
 }
 
 impl FailedLogins {
@@ -64,10 +62,10 @@ impl FailedLogins {
         }
     }
 
-    /// Registers the task that forgets the failures in this server's memory.
-    pub(crate) fn register(&self, tasks: &Tasks) {
+    /// Registers the handler that forgets the failures in this server's memory.
+    pub(crate) fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
-        tasks.register(move |_, ForgetFailures(address)| {
+        handlers.register(move |_, ForgetFailures(address)| {
             authenticator.forget_failures(address);
             std::future::ready(Ok(()))
         });

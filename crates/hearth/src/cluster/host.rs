@@ -267,12 +267,6 @@ impl ClusterHandler for ClusterHost {
     fn runtime(&self) -> Option<Handle> {
         Some(self.runtime.clone())
     }
-
-    fn on_request(&self, from: NodeId, body: Bytes) -> Boxed<Option<Bytes>> {
-        let router = Arc::clone(&self.router);
-        let answering = self.runtime.spawn(async move { router.on_ask(from.0, body).await });
-        Box::pin(async move { answering.await.ok().flatten() })
-    }
 }
 
 /// Switches the router to standalone mode. It is active while the fence is open.

@@ -32,7 +32,7 @@ pub(crate) use requests::{register_backups, register_jobs};
 
 use std::sync::Arc;
 
-use cluster::{Caches, ClusterServices, Tasks, state::CacheId};
+use cluster::{Caches, ClusterServices, state::CacheId};
 use router::Router;
 
 use crate::node_metrics::NodeMetrics;
@@ -71,14 +71,14 @@ pub(crate) fn services(
             .upgrade()
             .map_or((0, 0), |router| router.session_table().remote_lookups())
     });
-    let tasks = Tasks::new();
-    drain::register(&tasks);
-    requests::register(&tasks, router, caches, node_metrics, logs);
-    requests::register_certificates(&tasks, certificates);
-    key.register(&tasks);
+    let handlers = router.services().rpc().child();
+    drain::register(&handlers);
+    requests::register(&handlers, router, caches, node_metrics, logs);
+    requests::register_certificates(&handlers, certificates);
+    key.register(&handlers);
     ClusterServices {
         handler: Arc::clone(host) as _,
         caches: caches.clone(),
-        tasks,
+        rpc: handlers,
     }
 }

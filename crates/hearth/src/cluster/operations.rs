@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use cluster::{Caches, Cluster, MemberStatus, NodeId, Task, TaskError, TaskTargets};
+use cluster::{Caches, Cluster, MemberStatus, NodeId, Targets};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
@@ -12,6 +12,7 @@ use ops::{
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
+use rpc::{Request, RpcError};
 use storage::NodeStatus;
 use text::{Text, Translatable};
 
@@ -54,23 +55,23 @@ impl LocalCluster {
 }
 
 impl LocalCluster {
-    /// Sends a task to one node, or to all nodes including this one if `node` is `None`.
-    async fn ask<T: Task>(
+    /// Sends a request to one node, or to all nodes including this one if `node` is `None`.
+    async fn ask<T: Request>(
         &self,
         node: Option<u64>,
-        task: &T,
+        request: &T,
         timeout: Duration,
-    ) -> Vec<(u64, Result<T::Answer, Text>)> {
-        let targets = node.map_or(TaskTargets::All, |node| TaskTargets::These(vec![NodeId(node)]));
-        let results = self.cluster.ask(targets, task, Some(timeout)).await.into_iter();
+    ) -> Vec<(u64, Result<T::Response, Text>)> {
+        let targets = node.map_or(Targets::All, |node| Targets::These(vec![NodeId(node)]));
+        let results = self.cluster.call(targets, request, Some(timeout)).await.into_iter();
         results
             .map(|(node, result)| (node.0, result.map_err(|error| error.text())))
             .collect()
     }
 
-    async fn ask_one<T: Task>(&self, node: u64, task: &T, timeout: Duration) -> Result<T::Answer, Text> {
-        let answer = self.ask(Some(node), task, timeout).await.into_iter().next();
-        answer.map_or_else(|| Err(TaskError::Gone.text()), |(_, answer)| answer)
+    async fn ask_one<T: Request>(&self, node: u64, request: &T, timeout: Duration) -> Result<T::Response, Text> {
+        let answer = self.ask(Some(node), request, timeout).await.into_iter().next();
+        answer.map_or_else(|| Err(RpcError::Gone.text()), |(_, answer)| answer)
     }
 }
 

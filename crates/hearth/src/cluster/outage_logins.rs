@@ -1,8 +1,9 @@
-//! Task that asks the other nodes for an account while the database is away, so that its user can log in at any node.
+//! Request that asks the other nodes for an account while the database is away, so that its user can log in at any node.
 
 use std::{sync::Arc, time::Duration};
 
-use cluster::{Cluster, Task, TaskTargets, Tasks};
+use cluster::{Cluster, Targets};
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use storage::{Accounts, LoginAnswer, LoginQuery};
 
@@ -12,15 +13,14 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Serialize, Deserialize)]
 struct FindLogin(LoginQuery);
 
-impl Task for FindLogin {
-    const NAME: &'static str = "hearth.find-login";
-    type Answer = LoginAnswer;
+rpc::requests! {
+    "hearth.find-login": FindLogin => LoginAnswer;
 }
 
 /// Lets this node answer the others.
-pub(crate) fn register(tasks: &Tasks, accounts: &Accounts) {
+pub(crate) fn register(handlers: &Handlers, accounts: &Accounts) {
     let accounts = accounts.clone();
-    tasks.register(move |_, FindLogin(query)| {
+    handlers.register(move |_, FindLogin(query)| {
         let accounts = accounts.clone();
         async move { Ok(accounts.answer_login_query(query).await) }
     });
@@ -33,7 +33,7 @@ pub(crate) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
         let cluster = cluster.upgrade();
         Box::pin(async move {
             let Some(cluster) = cluster else { return Vec::new() };
-            let answers = cluster.ask(TaskTargets::Others, &FindLogin(query), Some(TIMEOUT)).await;
+            let answers = cluster.call(Targets::Others, &FindLogin(query), Some(TIMEOUT)).await;
             answers.into_iter().map(|(_, answer)| answer.ok()).collect()
         })
     }));

@@ -10,11 +10,12 @@ use std::{
 
 use bytes::Bytes;
 use cluster::{
-    AskOutcome, Fence, Membership, NodeId, Placement,
+    Fence, Membership, NodeId, Placement,
     state::{Command, Expect, Outcome, Put, Remove},
 };
 use protocol::Jid;
-use router::{ActivityGate, AskError, BoxFuture, Peers, PublishError, SessionEntry};
+use router::{ActivityGate, BoxFuture, Peers, PublishError, SessionEntry};
+use rpc::RpcError;
 use tokio::runtime::Handle;
 
 use super::{SESSIONS, entry, session_updates::SessionUpdates};
@@ -161,21 +162,12 @@ impl Peers for ClusterPeers {
         self.membership.send(NodeId(node), frame)
     }
 
-    fn ask(&self, nodes: Vec<u64>, body: Bytes, timeout: Duration) -> BoxFuture<Vec<(u64, Result<Bytes, AskError>)>> {
+    fn ask(&self, nodes: Vec<u64>, body: Bytes, timeout: Duration) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
         let membership = Arc::clone(&self.membership);
         Box::pin(async move {
             let nodes = nodes.into_iter().map(NodeId).collect();
             let answers = membership.ask(nodes, body, timeout).await.into_iter();
-            answers
-                .map(|(node, asked)| {
-                    let answer = match asked {
-                        AskOutcome::Answered(answer) => Ok(answer),
-                        AskOutcome::Gone => Err(AskError::Gone),
-                        AskOutcome::TimedOut => Err(AskError::TimedOut),
-                    };
-                    (node.0, answer)
-                })
-                .collect()
+            answers.map(|(node, answer)| (node.0, answer)).collect()
         })
     }
 }

@@ -1,9 +1,9 @@
-//! Tasks that a node performs for administrators on other nodes.
+//! Requests that a node handles for administrators on other nodes.
 
 use std::sync::Arc;
 
 use certificates::{CertificateManager, LocalCertificates as _};
-use cluster::{Caches, FoundEntries, Search, Task, Tasks};
+use cluster::{Caches, FoundEntries, Search};
 use jobs::Runner;
 use logs::Logs;
 use ops::{
@@ -13,28 +13,33 @@ use ops::{
     sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
 };
 use router::Router;
+use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{Text, text};
 
 use crate::node_metrics::NodeMetrics;
 
+rpc::requests! {
+    "hearth.caches": AskCaches => Vec<CacheInfo>;
+    "hearth.sessions": AskSessions => SessionList;
+    "hearth.report": AskReport => NodeReport;
+    "hearth.entries": AskEntries => Option<EntriesPage>;
+    "hearth.announce": Announce => u64;
+    "hearth.inspect": Inspect => Option<Inspected>;
+    "hearth.certify": Certify => Result<CertificateAnswer, CertificateRefusal>;
+    "hearth.log": AskLog => LogPage;
+    "hearth.log-level": SwitchLevel => ();
+    "hearth.jobs": AskJobs => Vec<JobInfo>;
+    "hearth.backup-part": AskBackupPart => Option<Vec<u8>>;
+}
+
 /// Returns the statistics of the node's caches.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskCaches;
 
-impl Task for AskCaches {
-    const NAME: &'static str = "hearth.caches";
-    type Answer = Vec<CacheInfo>;
-}
-
 /// Returns the sessions of the node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskSessions(pub(super) SessionFilter);
-
-impl Task for AskSessions {
-    const NAME: &'static str = "hearth.sessions";
-    type Answer = SessionList;
-}
 
 /// Returns the present metrics of the node, and the recent ones on request.
 #[derive(Serialize, Deserialize)]
@@ -42,51 +47,26 @@ pub(super) struct AskReport {
     pub(super) is_recent: bool,
 }
 
-impl Task for AskReport {
-    const NAME: &'static str = "hearth.report";
-    type Answer = NodeReport;
-}
-
 /// Returns entries of one of the node's caches.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskEntries(pub(super) EntriesFilter);
-
-impl Task for AskEntries {
-    const NAME: &'static str = "hearth.entries";
-    type Answer = Option<EntriesPage>;
-}
 
 /// Sends an announcement to the node's sessions.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Announce(pub(super) Announcement);
 
-impl Task for Announce {
-    const NAME: &'static str = "hearth.announce";
-    type Answer = u64;
-}
-
 /// Inspects a session of the node; `None` if it has no such session.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Inspect(pub(super) Inspection);
-
-impl Task for Inspect {
-    const NAME: &'static str = "hearth.inspect";
-    type Answer = Option<Inspected>;
-}
 
 /// Performs a certificate operation on the node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Certify(pub(super) CertificateAction);
 
-impl Task for Certify {
-    const NAME: &'static str = "hearth.certify";
-    type Answer = Result<CertificateAnswer, CertificateRefusal>;
-}
-
-/// Registers the certificate task.
-pub(super) fn register_certificates(tasks: &Tasks, manager: &CertificateManager) {
+/// Registers the certificate handler.
+pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateManager) {
     let manager = manager.clone();
-    tasks.register(move |_, Certify(params)| {
+    handlers.register(move |_, Certify(params)| {
         let manager = manager.clone();
         async move { Ok(manager.handle(params).await) }
     });
@@ -96,46 +76,27 @@ pub(super) fn register_certificates(tasks: &Tasks, manager: &CertificateManager)
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskLog(pub(super) LogFilter);
 
-impl Task for AskLog {
-    const NAME: &'static str = "hearth.log";
-    type Answer = LogPage;
-}
-
 /// Changes the log level of one part of the node for a while.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SwitchLevel(pub(super) LogLevelChange);
-
-impl Task for SwitchLevel {
-    const NAME: &'static str = "hearth.log-level";
-    type Answer = ();
-}
 
 /// Returns the jobs of the node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskJobs;
 
-impl Task for AskJobs {
-    const NAME: &'static str = "hearth.jobs";
-    type Answer = Vec<JobInfo>;
-}
-
-/// Registers the task for jobs.
-pub(crate) fn register_jobs(tasks: &Tasks, jobs: Runner) {
-    tasks.register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
+/// Registers the handler for jobs.
+pub(crate) fn register_jobs(handlers: &Handlers, jobs: Runner) {
+    handlers
+        .register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
 }
 
 /// Returns a part of a backup; `None` if the node does not have its file.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskBackupPart(pub(super) BackupPart);
 
-impl Task for AskBackupPart {
-    const NAME: &'static str = "hearth.backup-part";
-    type Answer = Option<Vec<u8>>;
-}
-
-/// Registers the task for backups.
-pub(crate) fn register_backups(tasks: &Tasks, storage: storage::Storage) {
-    tasks.register(move |_, AskBackupPart(part)| {
+/// Registers the handler for backups.
+pub(crate) fn register_backups(handlers: &Handlers, storage: storage::Storage) {
+    handlers.register(move |_, AskBackupPart(part)| {
         let storage = storage.clone();
         async move { backup::operations::read_part_here(&part, &storage).await }
     });
@@ -146,16 +107,16 @@ fn stopping() -> Text {
     text!("it is stopping")
 }
 
-/// Registers all other tasks.
+/// Registers all other handlers.
 pub(super) fn register(
-    tasks: &Tasks,
+    handlers: &Handlers,
     router: &Arc<Router>,
     caches: &Caches,
     node_metrics: &Arc<NodeMetrics>,
     logs: &Arc<Logs>,
 ) {
     let log_reader = Arc::clone(logs);
-    tasks.register(move |_, AskLog(filter)| {
+    handlers.register(move |_, AskLog(filter)| {
         let logs = Arc::clone(&log_reader);
         async move {
             if !filter.is_file {
@@ -167,11 +128,11 @@ pub(super) fn register(
         }
     });
     let logs = Arc::clone(logs);
-    tasks.register(move |_, SwitchLevel(params)| std::future::ready(logs.switch(&params)));
+    handlers.register(move |_, SwitchLevel(params)| std::future::ready(logs.switch(&params)));
     let node_metrics = Arc::clone(node_metrics);
-    tasks.register(move |_, AskReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
+    handlers.register(move |_, AskReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
     let weak_router = Arc::downgrade(router);
-    tasks.register(move |_, Announce(announcement)| {
+    handlers.register(move |_, Announce(announcement)| {
         let router = weak_router.upgrade();
         async move {
             let router = router.ok_or_else(stopping)?;
@@ -179,12 +140,12 @@ pub(super) fn register(
         }
     });
     let weak_router = Arc::downgrade(router);
-    tasks.register(move |_, Inspect(inspection)| {
+    handlers.register(move |_, Inspect(inspection)| {
         let router = weak_router.upgrade().ok_or_else(stopping);
         std::future::ready(router.map(|router| ops::sessions::inspect_here(&router, &inspection)))
     });
     let all_caches = caches.clone();
-    tasks.register(move |_, AskEntries(filter)| {
+    handlers.register(move |_, AskEntries(filter)| {
         let caches = all_caches.clone();
         async move {
             // Blocking: reads all entries of the cache.
@@ -193,9 +154,9 @@ pub(super) fn register(
         }
     });
     let caches = caches.clone();
-    tasks.register(move |_, _: AskCaches| std::future::ready(Ok(cache_infos(&caches))));
+    handlers.register(move |_, _: AskCaches| std::future::ready(Ok(cache_infos(&caches))));
     let weak_router = Arc::downgrade(router);
-    tasks.register(move |_, AskSessions(filter)| {
+    handlers.register(move |_, AskSessions(filter)| {
         let answer = weak_router
             .upgrade()
             .map(|router| ops::sessions::answer(&LocalSessions(router), &filter));

@@ -57,15 +57,15 @@ impl Node {
             &xmpp.certificate_manager,
             &store.key,
         );
-        xmpp.failed_logins.register(&services.tasks);
+        xmpp.failed_logins.register(&services.rpc);
         let health = HealthMonitor::new(&config.node_name);
-        diagnostics::members::register(&services.tasks, health.clone());
-        diagnostics::self_test::register(&services.tasks, xmpp.certificate_manager.clone());
+        diagnostics::members::register(&services.rpc, health.clone());
+        diagnostics::self_test::register(&services.rpc, xmpp.certificate_manager.clone());
         let jobs = jobs::Runner::default();
-        cluster::register_jobs(&services.tasks, jobs.clone());
-        cluster::register_backups(&services.tasks, store.storage.clone());
-        let bosh = BoshForwarding::register(&services.tasks, &xmpp.bosh);
-        cluster::outage_logins::register(&services.tasks, store.storage.accounts());
+        cluster::register_jobs(&services.rpc, jobs.clone());
+        cluster::register_backups(&services.rpc, store.storage.clone());
+        let bosh = BoshForwarding::register(&services.rpc, &xmpp.bosh);
+        cluster::outage_logins::register(&services.rpc, store.storage.accounts());
         let registry = store.storage.cluster().clone();
         let cluster = Arc::new(Cluster::start(options, current_settings, registry, services).await?);
         store.key.join(&cluster);

@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
+use rpc::RpcError;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    AskError,
-    frame::{self, Request},
-};
+use super::frame::FlushLog;
 use crate::Forwarder;
 
 /// Timeout for the answer of a node.
@@ -35,17 +33,12 @@ impl Forwarder {
     /// Asks these nodes whether they have written everything.
     pub(crate) async fn flush_status(&self, nodes: Vec<u64>) -> FlushStatus {
         let id = self.storage.log().next_id().raw();
-        let request = frame::encode(&Request::FlushStatus { id });
-        let answers = self
-            .cluster_state
-            .peers()
-            .ask(nodes, request, REQUEST_TIMEOUT)
-            .await
-            .into_iter();
-        let statuses = answers.map(|(node, answer)| match answer {
-            Ok(bytes) => frame::decode(node, &bytes).unwrap_or(FlushStatus::Unknown),
-            Err(AskError::Gone) => FlushStatus::All,
-            Err(AskError::TimedOut) => FlushStatus::Unknown,
+        let peers = self.cluster_state.peers();
+        let answers = peers.call(nodes, &FlushLog { id }, REQUEST_TIMEOUT).await;
+        let statuses = answers.into_iter().map(|(_, answer)| match answer {
+            Ok(status) => status,
+            Err(RpcError::Gone) => FlushStatus::All,
+            Err(_) => FlushStatus::Unknown,
         });
         statuses.max().unwrap_or(FlushStatus::All)
     }

@@ -4,11 +4,17 @@
 //! node has.
 
 use bytes::Bytes;
-use protocol::Stanza;
+use protocol::{Jid, Stanza};
+pub(crate) use rpc::{decode, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::SessionEntry;
-use crate::ConflictPolicy;
+use super::{
+    FlushStatus, SessionEntry,
+    in_flight_query::InFlightReply,
+    profile::ProfileReply,
+    transfer::{TransferReply, TransferredSession},
+};
+use crate::{ConflictPolicy, suspended::SuspendedSession};
 
 /// Maximum number of reroutes of a stanza whose session has gone. After that, other nodes are no longer tried.
 pub(crate) const HOPS_MAX: u8 = 3;
@@ -146,44 +152,57 @@ pub(crate) struct Target<'a> {
     pub(crate) generation: u64,
 }
 
-/// Message to another node that expects an answer.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Request<'a> {
-    /// Asks to end a session, because a new one wants its full JID. Answered with a [`DisplaceReply`].
-    Displace {
-        jid: &'a str,
-        generation: u64,
-        policy: Policy,
-    },
-    /// Asks which of these rows are in flight on the node. Answered with an
-    /// [`InFlightReply`](super::in_flight_query::InFlightReply).
-    RowsInFlight { account: &'a str, rows: Vec<i64> },
-    /// Asks for the session whose stream a client wants to resume. `request` is encoded by [`Streams`](super::Streams).
-    /// Answered with a [`TransferReply`](super::transfer::TransferReply).
-    TakeSession {
-        #[serde(serialize_with = "write")]
-        request: &'a [u8],
-    },
-    /// Asks whether the node has written everything to the message log. All later rows of the node get greater IDs than
-    /// this one. Answered with a [`FlushStatus`](super::FlushStatus).
-    FlushStatus { id: i64 },
-    /// Asks for contacts and block list of an account with sessions on the node. Answered with `Option<ProfileReply>`.
-    Profile { account: &'a str, account_id: i64 },
-    /// Request of a service to the same service on the node. The answer is encoded by the service.
-    Service {
-        service: &'a str,
-        #[serde(serialize_with = "write")]
-        request: &'a [u8],
-    },
-    /// Asks for the session of a bare JID that has been without a connection for longest. Answered with
-    /// `Option<SuspendedSession>`.
-    LongestSuspended { account: &'a str },
-    /// Asks the node to take over a sleeping session, because its own node stops. `session` is a
-    /// [`TransferReply`](super::transfer::TransferReply). Answered with whether the node has taken it.
-    TakeSleeping {
-        #[serde(serialize_with = "write")]
-        session: &'a [u8],
-    },
+rpc::requests! {
+    "router.displace": Displace => DisplaceReply;
+    "router.rows-in-flight": RowsInFlight => InFlightReply;
+    "router.take-session": TakeSession => TransferReply;
+    "router.take-sleeping": TakeSleeping => bool;
+    "router.flush-log": FlushLog => FlushStatus;
+    "router.profile": FindProfile => Option<ProfileReply>;
+    "router.longest-suspended": LongestSuspended => Option<SuspendedSession>;
+}
+
+/// Asks to end a session, because a new one wants its full JID.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Displace {
+    #[serde(serialize_with = "super::entry::write", deserialize_with = "super::entry::read")]
+    pub(crate) jid: Jid,
+    pub(crate) generation: u64,
+    pub(crate) policy: Policy,
+}
+
+/// Asks which of these rows are in flight on the node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RowsInFlight {
+    pub(crate) account: String,
+    pub(crate) rows: Vec<i64>,
+}
+
+/// Asks for the session whose stream a client wants to resume. [`Streams`](super::Streams) encodes the payload.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TakeSession(pub(crate) Bytes);
+
+/// Offers a sleeping session, because its own node stops. The response says whether the node has taken it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TakeSleeping(pub(crate) Box<TransferredSession>);
+
+/// Asks whether the node has written everything to the message log. All its later rows get IDs greater than `id`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FlushLog {
+    pub(crate) id: i64,
+}
+
+/// Asks for the roster and block list of an account with sessions on the node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FindProfile {
+    pub(crate) account: String,
+    pub(crate) account_id: i64,
+}
+
+/// Asks for the session of a bare JID that has been disconnected longest.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LongestSuspended {
+    pub(crate) account: String,
 }
 
 /// Result of a request to end a session.
@@ -223,26 +242,6 @@ impl From<Policy> for ConflictPolicy {
             Policy::KickAfter(refusals) => Self::KickAfter(refusals),
         }
     }
-}
-
-/// Encodes a frame, request or answer.
-pub fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(value)
-        .expect("writing to a vector cannot fail")
-        .into()
-}
-
-/// Decodes a frame, request or answer. Returns `None` if this version does not know it, which is counted and logged.
-pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
-    postcard::from_bytes(bytes)
-        .inspect_err(|error| {
-            monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
-            tracing::warn!(
-                target: "router", server = storage::server_name(node), %error,
-                "could not decode a frame from another node; check that all nodes run the same version"
-            );
-        })
-        .ok()
 }
 
 /// Encodes a stanza for a frame.

@@ -5,20 +5,21 @@
 
 use std::collections::{HashMap, HashSet};
 
+use rpc::RpcError;
 use serde::{Deserialize, Serialize};
 use storage::LogId;
 
 use super::{
-    AskError, FlushStatus,
+    FlushStatus,
     flush_status::REQUEST_TIMEOUT,
-    frame::{self, Frame, MessageOutcome, Request},
+    frame::{Frame, MessageOutcome, RowsInFlight},
 };
 use crate::{Account, Forwarder};
 
 /// Maximum age of a row that is awaited, in microseconds.
 const AWAITED_MAX_AGE_MICROS: i64 = 60_000_000;
 
-/// Answer to [`Request::RowsInFlight`].
+/// Answer to [`RowsInFlight`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InFlightReply {
     /// Whether the node's acknowledgements are written. If not, its clients may have any of the rows.
@@ -55,18 +56,17 @@ impl Forwarder {
         if nodes.is_empty() {
             return Ok(HashMap::new());
         }
-        let request = frame::encode(&Request::RowsInFlight {
-            account: account.jid.as_str(),
+        let request = RowsInFlight {
+            account: account.jid.as_str().to_owned(),
             rows: rows.iter().map(|row| row.raw()).collect(),
-        });
+        };
         let mut reports: HashMap<LogId, Vec<Vec<u64>>> =
             sent.into_iter().map(|(row, sent_to)| (row, vec![sent_to])).collect();
         let mut flush_status = FlushStatus::All;
-        for (node, reply) in peers.ask(nodes, request, REQUEST_TIMEOUT).await {
+        for (_, reply) in peers.call(nodes, &request, REQUEST_TIMEOUT).await {
             let reply = match reply {
-                Err(AskError::Gone) => continue,
-                Err(AskError::TimedOut) => None,
-                Ok(bytes) => frame::decode::<InFlightReply>(node, &bytes),
+                Err(RpcError::Gone) => continue,
+                reply => reply.ok(),
             };
             flush_status = flush_status.max(reply.as_ref().map_or(FlushStatus::Unknown, |reply| reply.flush_status));
             for (row, sent_to) in reply.into_iter().flat_map(|reply| reply.rows) {

@@ -64,6 +64,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use protocol::Jid;
+use rpc::{Request, RpcError};
 
 use crate::BoxFuture;
 
@@ -77,6 +78,7 @@ pub use lock_message::{LockError, LogCursor};
 pub use membership::Membership;
 pub(crate) use receive::Inbound;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
+pub(crate) use requests::register_rpc;
 pub use services::SERVICE_MESSAGE_MAX;
 pub use transfer::{
     DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession, Transfers,
@@ -132,13 +134,34 @@ pub trait Peers: Send + Sync + 'static {
     /// [`crate::Router::on_undelivered`].
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes>;
 
-    /// Sends a request to nodes and collects one answer for each.
+    /// The transport of [`rpc`]: sends an encoded request to nodes, and returns one result for each.
     fn ask(
         &self,
         nodes: Vec<u64>,
         request: Bytes,
         deadline: Duration,
-    ) -> BoxFuture<Vec<(u64, Result<Bytes, AskError>)>>;
+    ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>>;
+}
+
+/// The result of a request for each node.
+type Responses<T> = Vec<(u64, Result<T, RpcError>)>;
+
+impl dyn Peers {
+    /// Sends a request to nodes, and returns one result for each.
+    pub(crate) fn call<R: Request>(
+        &self,
+        nodes: Vec<u64>,
+        request: &R,
+        timeout: Duration,
+    ) -> BoxFuture<Responses<R::Response>> {
+        let asking = self.ask(nodes, rpc::encode_request(request), timeout);
+        Box::pin(async move {
+            let responses = asking.await.into_iter();
+            responses
+                .map(|(node, response)| (node, rpc::decode_response::<R>(node, response)))
+                .collect()
+        })
+    }
 }
 
 /// Reason why a session was not published.
@@ -150,15 +173,6 @@ pub enum PublishError {
     Ended,
     /// The cluster did not decide in time, or this node is fenced.
     Undecided,
-}
-
-/// Reason why a node did not answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AskError {
-    /// The node is dead or no longer a member.
-    Gone,
-    /// The timeout expired. The node may still act on the request.
-    TimedOut,
 }
 
 /// Condition under which a server without a cluster is active. Used by a server that should be in a cluster and has not
@@ -230,8 +244,8 @@ impl Peers for Standalone {
         nodes: Vec<u64>,
         _request: Bytes,
         _deadline: Duration,
-    ) -> BoxFuture<Vec<(u64, Result<Bytes, AskError>)>> {
-        let answers = nodes.into_iter().map(|node| (node, Err(AskError::Gone))).collect();
+    ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
+        let answers = nodes.into_iter().map(|node| (node, Err(RpcError::Gone))).collect();
         Box::pin(std::future::ready(answers))
     }
 }

@@ -2,16 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
+use rpc::RpcError;
 use storage::LogId;
 use tokio::time::Instant;
 
 use super::{
-    AskError, PublishError, SessionEntry,
-    frame::{self, DisplaceReply, Policy, Request},
+    PublishError, SessionEntry,
+    frame::{
+        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, Policy, RowsInFlight, TakeSession,
+        TakeSleeping,
+    },
     membership::PUBLISH_RETRY_DELAY,
-    transfer::TransferReply,
 };
 use crate::{
     ConflictPolicy, Router, Session, SessionTable,
@@ -28,49 +30,34 @@ const REJOIN_TIME: Duration = Duration::from_secs(5);
 /// Delay before a session is published again, while the entry of the one before it is being removed.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(20);
 
-impl Router {
-    /// Answers a request of another node; `None` if it cannot be decoded. Requests are handled concurrently, and do not
-    /// wait for frames.
-    pub async fn on_ask(self: &Arc<Self>, node: u64, request: Bytes) -> Option<Bytes> {
-        Some(match frame::decode(node, &request)? {
-            Request::Displace {
-                jid,
-                generation,
-                policy,
-            } => frame::encode(
-                &self
-                    .session_table
-                    .displace_local(&jid.parse().ok()?, generation, policy)
-                    .await,
-            ),
-            Request::RowsInFlight { account, rows } => {
-                frame::encode(&self.forwarder.local_rows_in_flight(node, account, &rows).await)
-            }
-            Request::FlushStatus { id } => {
-                self.storage().log().observe(LogId::from_raw(id));
-                frame::encode(&self.forwarder.flush_with_deadline().await)
-            }
-            Request::Profile { account, account_id } => self.forwarder.local_profile(account, account_id),
-            Request::TakeSession { request } => {
-                self.transfers
-                    .answer_take_session(self, node, Bytes::copy_from_slice(request))
-                    .await
-            }
-            Request::Service {
-                service,
-                request: asked,
-            } => {
-                self.inbound
-                    .on_service_request(self, node, service, request.slice_ref(asked))
-                    .await?
-            }
-            Request::LongestSuspended { account } => frame::encode(&self.session_table.name_suspended(account)),
-            Request::TakeSleeping { session } => frame::encode(&match frame::decode(node, session)? {
-                TransferReply::Session(transferred) => self.device_hooks.session_offered(self, *transferred).await,
-                TransferReply::Unknown | TransferReply::Refused(_) => false,
-            }),
-        })
-    }
+/// Registers the handlers for requests about sessions and the message log.
+pub(crate) fn register_rpc(router: &Arc<Router>) {
+    let handlers = router.services().rpc();
+    handlers.register_weak(router, |router, _, request: Displace| async move {
+        router
+            .session_table
+            .displace_local(&request.jid, request.generation, request.policy)
+            .await
+    });
+    handlers.register_weak(router, |router, node, RowsInFlight { account, rows }| async move {
+        router.forwarder.local_rows_in_flight(node, &account, &rows).await
+    });
+    handlers.register_weak(router, |router, node, TakeSession(request)| async move {
+        router.transfers.answer_take_session(&router, node, request).await
+    });
+    handlers.register_weak(router, |router, _, TakeSleeping(session)| async move {
+        router.device_hooks.session_offered(&router, *session).await
+    });
+    handlers.register_weak(router, |router, _, FlushLog { id }| async move {
+        router.storage().log().observe(LogId::from_raw(id));
+        router.forwarder.flush_with_deadline().await
+    });
+    handlers.register_weak(router, |router, _, FindProfile { account, account_id }| async move {
+        router.forwarder.local_profile(&account, account_id)
+    });
+    handlers.register_weak(router, |router, _, LongestSuspended { account }| async move {
+        router.session_table.name_suspended(&account)
+    });
 }
 
 impl SessionTable {
@@ -116,24 +103,21 @@ impl SessionTable {
         other: &SessionEntry,
         policy: ConflictPolicy,
     ) -> Result<(), StanzaError> {
-        let request = frame::encode(&Request::Displace {
-            jid: other.jid.as_str(),
+        let request = Displace {
+            jid: other.jid.clone(),
             generation: other.generation,
             policy: policy.into(),
-        });
+        };
         let peers = self.cluster_state.peers();
-        let answers = peers.ask(vec![other.node], request, DISPLACE_DEADLINE).await;
-        match answers
-            .first()
-            .map(|(node, answer)| answer.as_ref().map(|bytes| frame::decode(*node, bytes)))
-        {
-            Some(Ok(Some(DisplaceReply::Ended)) | Err(AskError::Gone)) | None => Ok(()),
-            Some(Ok(Some(DisplaceReply::Refused))) => Err(StanzaError::with_text(
+        let answers = peers.call(vec![other.node], &request, DISPLACE_DEADLINE).await;
+        match answers.first().map(|(_, answer)| answer) {
+            Some(Ok(DisplaceReply::Ended) | Err(RpcError::Gone)) | None => Ok(()),
+            Some(Ok(DisplaceReply::Refused)) => Err(StanzaError::with_text(
                 Condition::Conflict,
                 "another client of this account uses the resource",
             )),
             // The old session may still be active, and a full JID never has two sessions.
-            Some(Ok(Some(DisplaceReply::TimedOut) | None) | Err(AskError::TimedOut)) => Err(StanzaError::with_text(
+            Some(Ok(DisplaceReply::TimedOut) | Err(_)) => Err(StanzaError::with_text(
                 Condition::Conflict,
                 "the other client of this resource did not disconnect in time; try again",
             )),

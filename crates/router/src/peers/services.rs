@@ -3,32 +3,61 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rpc::{Message, Request, RpcError};
 
 use super::{
-    AskError, Inbound,
-    frame::{self, Frame, Request},
+    Inbound,
+    frame::{self, Frame},
 };
-use crate::{Forwarder, Router, Service};
+use crate::{BoxFuture, Context, Forwarder, Router, Service};
 
 /// Maximum size of a message, request or answer, in bytes. Every link accepts it.
 pub const SERVICE_MESSAGE_MAX: usize = 1000 * 1024;
+
+/// RPC for features and services.
+impl Context {
+    /// Sends a request to another node.
+    pub fn call<R: Request>(
+        &self,
+        node: u64,
+        request: &R,
+        timeout: Duration,
+    ) -> BoxFuture<Result<R::Response, RpcError>> {
+        let calling = self.router.cluster_state().peers().call(vec![node], request, timeout);
+        Box::pin(async move {
+            calling
+                .await
+                .pop()
+                .map_or(Err(RpcError::Gone), |(_, response)| response)
+        })
+    }
+
+    /// Sends a request to all other nodes. Returns one response for each, which is `None` after any error.
+    pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
+        self.router.forwarder.call_others(request, timeout)
+    }
+
+    /// Registers the handler of a request. It gets a context and the calling node.
+    ///
+    /// # Panics
+    /// If the request already has a handler.
+    pub fn register_rpc<R, F>(&self, handle: impl Fn(Self, u64, R) -> F + Send + Sync + 'static)
+    where
+        R: Request,
+        F: Future<Output = R::Response> + Send + 'static,
+    {
+        let handlers = self.router.services().rpc();
+        handlers.register_weak(&self.router, move |router, from, request: R| {
+            handle(router.context(), from, request)
+        });
+    }
+}
 
 impl Inbound {
     pub(super) async fn on_service_message(&self, router: &Arc<Router>, node: u64, service: &str, message: Bytes) {
         if let Some(service) = self.connected_service(service) {
             service.node_message(&router.context(), node, message).await;
         }
-    }
-
-    pub(super) async fn on_service_request(
-        &self,
-        router: &Arc<Router>,
-        node: u64,
-        service: &str,
-        request: Bytes,
-    ) -> Option<Bytes> {
-        let service = self.connected_service(service)?;
-        service.node_request(&router.context(), node, request).await
     }
 
     /// Returns messages to the services that have sent them to this node.
@@ -64,25 +93,22 @@ impl Forwarder {
     /// dead or far behind, or if the message is too large. A message that cannot be delivered later comes back through
     /// [`Service::messages_undelivered`].
     #[must_use]
-    pub fn send_to_service(&self, node: u64, service: &str, message: &[u8]) -> bool {
-        let frame = frame::encode(&Frame::ServiceMessage { service, message });
+    pub fn send_to_service<M: Message>(&self, node: u64, message: &M) -> bool {
+        let message = rpc::to_vec(message);
+        let frame = frame::encode(&Frame::ServiceMessage {
+            service: M::SERVICE,
+            message: &message,
+        });
         message.len() <= SERVICE_MESSAGE_MAX && self.cluster_state.peers().send(node, frame).is_ok()
     }
 
-    /// Asks the same service on another node: [`Service::node_request`].
-    ///
-    /// # Errors
-    /// If the node is gone, does not answer in time, or does not understand the request.
-    pub async fn ask_service(
-        &self,
-        node: u64,
-        service: &str,
-        request: &[u8],
-        limit: Duration,
-    ) -> Result<Bytes, AskError> {
-        let request = frame::encode(&Request::Service { service, request });
-        let answers = self.cluster_state.peers().ask(vec![node], request, limit).await;
-        let answer = answers.into_iter().next();
-        answer.map_or(Err(AskError::Gone), |(_, answer)| answer)
+    /// Sends a request to all other nodes. Returns one response for each, which is `None` after any error.
+    pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
+        let peers = self.cluster_state.peers();
+        let calling = peers.call(peers.nodes(), request, timeout);
+        Box::pin(async move {
+            let responses = calling.await.into_iter();
+            responses.map(|(_, response)| response.ok()).collect::<Vec<_>>()
+        })
     }
 }

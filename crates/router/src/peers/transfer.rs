@@ -1,6 +1,6 @@
 //! Session transfer: a client resumes its stream at another node (XEP-0198 §5), and its session moves there.
 //!
-//! 1. The *new* node asks all others for the session ([`Request::TakeSession`](super::frame::Request)). The stream ID
+//! 1. The *new* node asks all others for the session ([`TakeSession`](super::frame::TakeSession)). The stream ID
 //!    that the client sends does not name the node.
 //! 2. The *old* node answers with the state of the session. From then on the session does nothing there, and its
 //!    stanzas wait.
@@ -80,7 +80,7 @@ pub enum TransferError {
     Refused(Vec<u8>),
 }
 
-/// Answer to [`Request::TakeSession`](super::frame::Request).
+/// Answer to [`TakeSession`](super::frame::TakeSession).
 #[derive(Serialize, Deserialize)]
 pub(crate) enum TransferReply {
     Unknown,

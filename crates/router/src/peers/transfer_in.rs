@@ -10,7 +10,7 @@ use protocol::Jid;
 
 use super::{
     PublishError, SessionEntry,
-    frame::{self, Frame, MessageOutcome, Request, Target},
+    frame::{self, Frame, MessageOutcome, TakeSession, Target},
     transfer::{TransferError, TransferReply, TransferredSession},
 };
 use crate::{
@@ -60,20 +60,20 @@ impl Transfers {
         request: Bytes,
     ) -> Result<(Arc<Session>, Vec<u8>), TransferError> {
         let peers = self.cluster_state.peers();
-        let request = frame::encode(&Request::TakeSession { request: &request });
+        let request = TakeSession(request);
         // All nodes are asked at the same time, so that a silent node delays nobody.
         let asking = peers.nodes().into_iter();
         let mut asking: FuturesUnordered<_> = asking
-            .map(|node| peers.ask(vec![node], request.clone(), REQUEST_TIMEOUT))
+            .map(|node| peers.call(vec![node], &request, REQUEST_TIMEOUT))
             .collect();
         while let Some(answers) = asking.next().await {
-            for (node, answer) in answers {
-                match answer.ok().and_then(|bytes| frame::decode(node, &bytes)) {
-                    Some(TransferReply::Session(transferred)) => {
+            for (_, answer) in answers {
+                match answer {
+                    Ok(TransferReply::Session(transferred)) => {
                         return self.install_transferred(router, account, client, *transferred).await;
                     }
-                    Some(TransferReply::Refused(words)) => return Err(TransferError::Refused(words)),
-                    Some(TransferReply::Unknown) | None => {}
+                    Ok(TransferReply::Refused(words)) => return Err(TransferError::Refused(words)),
+                    Ok(TransferReply::Unknown) | Err(_) => {}
                 }
             }
         }

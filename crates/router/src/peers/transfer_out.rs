@@ -109,16 +109,18 @@ impl Transfers {
     }
 
     /// Answers a node whose client wants to resume a stream that may be here.
-    pub(super) async fn answer_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> Bytes {
-        let unknown = || frame::encode(&TransferReply::Unknown);
+    pub(super) async fn answer_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> TransferReply {
         let Some(streams) = self.streams().filter(|_| self.cluster_state.is_active()) else {
-            return unknown();
+            return TransferReply::Unknown;
         };
         let _answer = Arc::clone(&self.outgoing.pending_answers);
         match streams.detach(request).await {
-            DetachResult::Unknown => unknown(),
-            DetachResult::Refused(words) => frame::encode(&TransferReply::Refused(words)),
-            DetachResult::Stream(stream) => self.start_transfer(router, node, stream).await.unwrap_or_else(unknown),
+            DetachResult::Unknown => TransferReply::Unknown,
+            DetachResult::Refused(words) => TransferReply::Refused(words),
+            DetachResult::Stream(stream) => {
+                let session = self.start_transfer(router, node, stream).await;
+                session.map_or(TransferReply::Unknown, TransferReply::Session)
+            }
         }
     }
 
@@ -132,17 +134,20 @@ impl Transfers {
         let Some(offer) = self.start_transfer(router, node, stream).await else {
             return true;
         };
-        let request = frame::encode(&frame::Request::TakeSleeping { session: &offer });
-        let answers = self.cluster_state.peers().ask(vec![node], request, OFFER_TIMEOUT).await;
-        let mut answers = answers
-            .into_iter()
-            .filter_map(|(node, answer)| frame::decode(node, &answer.ok()?));
-        answers.next() == Some(true) || self.outgoing.cancel(session).is_none()
+        let peers = self.cluster_state.peers();
+        let answers = peers.call(vec![node], &frame::TakeSleeping(offer), OFFER_TIMEOUT).await;
+        let is_taken = matches!(answers.first(), Some((_, Ok(true))));
+        is_taken || self.outgoing.cancel(session).is_none()
     }
 
-    /// Starts the transfer and returns the answer with the session. Returns `None` if the answer is too large, for
+    /// Starts the transfer and returns the state of the session. Returns `None` if that is too large, for
     /// example with directed presence to many very long addresses. The session then ends.
-    async fn start_transfer(&self, router: &Arc<Router>, node: u64, stream: DetachedStream) -> Option<Bytes> {
+    async fn start_transfer(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        stream: DetachedStream,
+    ) -> Option<Box<TransferredSession>> {
         let DetachedStream {
             session,
             undelivered,
@@ -155,8 +160,7 @@ impl Transfers {
             state,
             rooms: session.entered_rooms(),
         };
-        let answer = frame::encode(&TransferReply::Session(Box::new(transferred)));
-        if answer.len() > ANSWER_MAX_BYTES {
+        if rpc::to_vec(&transferred).len() > ANSWER_MAX_BYTES {
             router.end(&session, undelivered).await;
             return None;
         }
@@ -174,7 +178,7 @@ impl Transfers {
         tokio::spawn(async move { router.transfers.watch_transfer(&router, session).await });
         // If this node fails next, the log must not send again what the client has acknowledged.
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage.log().flush_messages()).await;
-        Some(answer)
+        Some(Box::new(transferred))
     }
 
     /// Ends the session if the new node does not take it over in time, or if the session was told to close.

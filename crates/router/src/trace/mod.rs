@@ -29,7 +29,7 @@ use crate::{
 use buffers::{Buffers, Part};
 pub(crate) use buffers::{SHARES, UNWRITTEN};
 pub use gaps::{GapCause, TraceGap};
-pub(crate) use search::NodeRequests;
+pub(crate) use search::register_rpc;
 pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery, TraceSearch};
 pub use step::Step;
 use step::{MessageName, Texts};

@@ -6,10 +6,8 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::future::join_all;
-use protocol::{Condition, Jid, StanzaError};
+use protocol::Jid;
+use serde::{Deserialize, Serialize};
 use storage::{LogId, Storage, StorageError, trace_hash};
 
 use super::{
@@ -17,10 +15,8 @@ use super::{
     buffers::{MIXED_BUCKET, bucket_of},
     step::{self, Encoded, MessageName, conversation},
 };
-use crate::{ClusterState, Context, Core, Flow, Forwarder, Service, Tracer, TrustPolicy, peers::frame};
+use crate::{ClusterState, Core, Forwarder, Router, Tracer, TrustPolicy};
 
-/// Name of the service that answers other nodes.
-const SERVICE: &str = "traces";
 /// Timeout for another node to write its steps.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of steps that a search takes from one bucket.
@@ -88,8 +84,13 @@ pub struct FoundStep {
     pub detail: String,
 }
 
-/// Writes the steps of this node when another one searches. It has no domain.
-pub(crate) struct NodeRequests;
+/// Asks a node to write its steps before a search. It returns its run number, or `None` if they are not in the database.
+#[derive(Serialize, Deserialize)]
+struct WriteSteps;
+
+rpc::requests! {
+    "trace.write-steps": WriteSteps => Option<i64>;
+}
 
 /// Steps by the index of the sender and the hash of the `id`.
 type StepsByName = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
@@ -123,15 +124,8 @@ impl TraceSearch {
         if keep_days == 0 {
             return Ok(FoundTraces::default());
         }
-        let ask = |node: u64| async move {
-            let answer = self
-                .forwarder
-                .ask_service(node, SERVICE, &[], REQUEST_TIMEOUT)
-                .await
-                .ok()?;
-            frame::decode::<Option<i64>>(node, &answer)?
-        };
-        let mut runs = join_all(self.cluster_state.peers().nodes().into_iter().map(ask)).await;
+        let answers = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
+        let mut runs: Vec<_> = answers.into_iter().map(Option::flatten).collect();
         runs.push(self.tracer.write_steps(false).await?);
         let now = self.storage.now_micros();
         let since = query.since.max(self.tracer.trace_horizon().min(now));
@@ -312,18 +306,9 @@ fn keep_nearest(messages: &mut Vec<FoundMessage>, near: i64) -> bool {
     has_more
 }
 
-#[async_trait]
-impl Service for NodeRequests {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        Err(Condition::ServiceUnavailable.into())
-    }
-
-    fn name(&self) -> &'static str {
-        SERVICE
-    }
-
-    /// Answers with the number of this node's run, or with none if its steps are not in the database.
-    async fn node_request(&self, cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
-        Some(frame::encode(&cx.router.tracer.write_steps(false).await.ok().flatten()))
-    }
+pub(crate) fn register_rpc(router: &Arc<Router>) {
+    let handlers = router.services().rpc();
+    handlers.register_weak(router, |router, _, WriteSteps| async move {
+        router.tracer.write_steps(false).await.ok().flatten()
+    });
 }

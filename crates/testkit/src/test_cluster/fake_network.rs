@@ -9,7 +9,8 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::Jid;
-use router::{AskError, BoxFuture, Peers, PublishError, Router, SessionEntry};
+use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
+use rpc::RpcError;
 use tokio::sync::watch;
 
 /// Interval for checking whether a delayed decision may be made.
@@ -253,7 +254,7 @@ impl Peers for Endpoint {
         nodes: Vec<u64>,
         request: Bytes,
         _deadline: Duration,
-    ) -> BoxFuture<Vec<(u64, Result<Bytes, AskError>)>> {
+    ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
         let (me, network) = (self.me, self.network.clone());
         Box::pin(async move {
             let mut answers = Vec::new();
@@ -261,15 +262,15 @@ impl Peers for Endpoint {
                 let router = {
                     let mut state = network.state.lock();
                     match (state.take_timeout(me, node), state.is_member(node)) {
-                        (true, _) => Err(AskError::TimedOut),
-                        (false, false) => Err(AskError::Gone),
-                        (false, true) => state.routers.get(&node).and_then(Weak::upgrade).ok_or(AskError::Gone),
+                        (true, _) => Err(RpcError::Timeout),
+                        (false, false) => Err(RpcError::Gone),
+                        (false, true) => state.routers.get(&node).and_then(Weak::upgrade).ok_or(RpcError::Gone),
                     }
                 };
                 let answer = match router {
                     Ok(router) => {
-                        let answer = network.while_member(node, router.on_ask(me, request.clone())).await;
-                        answer.flatten().ok_or(AskError::Gone)
+                        let handling = router.services().rpc().handle(me, request.clone());
+                        network.while_member(node, handling).await.ok_or(RpcError::Gone)
                     }
                     Err(error) => Err(error),
                 };

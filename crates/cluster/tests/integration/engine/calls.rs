@@ -1,9 +1,10 @@
-//! Tasks that one node sends to others.
+//! Requests that one node sends to others.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{AskOutcome, NodeId, Task, TaskError, TaskTargets};
+use cluster::{NodeId, Targets};
+use rpc::{Request, RpcError};
 use serde::{Deserialize, Serialize};
 use text::Text;
 
@@ -13,9 +14,9 @@ use crate::engine::nodes::World;
 #[derive(Serialize, Deserialize)]
 struct GetName(String);
 
-impl Task for GetName {
+impl Request for GetName {
     const NAME: &'static str = "test.get_name";
-    type Answer = String;
+    type Response = String;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,7 +24,7 @@ async fn each_node_has_its_own_result() {
     let mut world = World::together(4).await;
     for number in 0..3 {
         world.nodes[number]
-            .tasks
+            .rpc
             .register(move |from, GetName(name): GetName| async move {
                 match number {
                     1 => Err(Text::untranslated(format!("{name} refuses to answer {from}"))),
@@ -35,38 +36,34 @@ async fn each_node_has_its_own_result() {
     let asking = &world.nodes[0];
     let timeout = Some(Duration::from_millis(500));
     let get_name = GetName("node".to_owned());
-    let mut results = asking.cluster().ask(TaskTargets::All, &get_name, timeout).await;
-    results.push((NodeId(u64::MAX), Err(TaskError::Gone)));
+    let mut results = asking.cluster().call(Targets::All, &get_name, timeout).await;
+    results.push((NodeId(u64::MAX), Err(RpcError::Gone)));
     results.sort_by_key(|(node, _)| *node);
-    let failed = TaskError::Failed(Text::untranslated(format!("node refuses to answer {}", asking.id())));
+    let failed = RpcError::Failed(Text::untranslated(format!("node refuses to answer {}", asking.id())));
     let mut expected = vec![
         (asking.id(), Ok("node 0".to_owned())),
         (world.nodes[1].id(), Err(failed)),
-        (world.nodes[2].id(), Err(TaskError::Timeout)),
-        (world.nodes[3].id(), Err(TaskError::Unknown)),
-        (NodeId(u64::MAX), Err(TaskError::Gone)),
+        (world.nodes[2].id(), Err(RpcError::Timeout)),
+        (world.nodes[3].id(), Err(RpcError::Unknown)),
+        (NodeId(u64::MAX), Err(RpcError::Gone)),
     ];
     expected.sort_by_key(|(node, _)| *node);
     assert_eq!(results, expected);
 
-    let nobody = TaskTargets::These(vec![NodeId(u64::MAX)]);
-    let results = asking.cluster().ask(nobody, &get_name, None).await;
-    assert_eq!(results, [(NodeId(u64::MAX), Err(TaskError::Gone))]);
+    let nobody = Targets::These(vec![NodeId(u64::MAX)]);
+    let results = asking.cluster().call(nobody, &get_name, None).await;
+    assert_eq!(results, [(NodeId(u64::MAX), Err(RpcError::Gone))]);
     assert_eq!(
-        asking
-            .cluster()
-            .ask(TaskTargets::Others, &get_name, timeout)
-            .await
-            .len(),
+        asking.cluster().call(Targets::Others, &get_name, timeout).await.len(),
         3
     );
     let gone = world.nodes[3].id();
     world.kill(3);
     let results = world.nodes[0]
         .cluster()
-        .ask(TaskTargets::These(vec![gone]), &get_name, None)
+        .call(Targets::These(vec![gone]), &get_name, None)
         .await;
-    assert_eq!(results, [(gone, Err(TaskError::Gone))], "reported before the timeout");
+    assert_eq!(results, [(gone, Err(RpcError::Gone))], "reported before the timeout");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,5 +73,5 @@ async fn a_former_member_does_not_report_the_others_as_dead() {
     let other = world.nodes[1].id();
     world.switch(false).await;
     let answers = membership.ask(vec![other], Bytes::new(), Duration::from_secs(1)).await;
-    assert_eq!(answers, [(other, AskOutcome::TimedOut)]);
+    assert_eq!(answers, [(other, Err(RpcError::Timeout))]);
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cluster::{MemberStatus, Task, TaskError, TaskTargets};
+use cluster::{MemberStatus, Targets};
+use rpc::{Request, RpcError};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::nodes::{World, until};
@@ -12,9 +13,9 @@ use crate::engine::nodes::{World, until};
 #[derive(Serialize, Deserialize)]
 struct GetSecret;
 
-impl Task for GetSecret {
+impl Request for GetSecret {
     const NAME: &'static str = "test.get_secret";
-    type Answer = String;
+    type Response = String;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,12 +24,12 @@ async fn a_server_on_a_copy_of_the_database_stays_outside() {
     let told = Arc::new(AtomicUsize::new(0));
     for node in &world.nodes {
         let told = Arc::clone(&told);
-        node.tasks.register(move |_, _: GetSecret| {
+        node.rpc.register(move |_, _: GetSecret| {
             told.fetch_add(1, Ordering::Relaxed);
             std::future::ready(Ok("sesame".to_owned()))
         });
     }
-    let asked = world.nodes[0].cluster().ask(TaskTargets::All, &GetSecret, None).await;
+    let asked = world.nodes[0].cluster().call(Targets::All, &GetSecret, None).await;
     assert!(
         asked.len() == 2 && asked.iter().all(|(_, answer)| answer.is_ok()),
         "{asked:?}"
@@ -46,8 +47,8 @@ async fn a_server_on_a_copy_of_the_database_stays_outside() {
     // When the lease in its copy has ended, it is alone in a cluster of its own.
     until(|| intruder.status().member_status == MemberStatus::Member).await;
     assert_eq!(intruder.status().members.len(), 1);
-    let asked = intruder.ask(TaskTargets::All, &GetSecret, None).await;
-    assert_eq!(asked, [(copy.nodes[0].id(), Err(TaskError::Unknown))]);
+    let asked = intruder.call(Targets::All, &GetSecret, None).await;
+    assert_eq!(asked, [(copy.nodes[0].id(), Err(RpcError::Unknown))]);
     assert_eq!(told.load(Ordering::Relaxed), told_to_members);
     for node in &world.nodes {
         assert_eq!(node.cluster().status().members.len(), 2);

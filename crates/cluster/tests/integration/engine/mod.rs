@@ -1,4 +1,4 @@
-//! Tests with whole clusters in one process, on one database: caches, placement, events and tasks.
+//! Tests with whole clusters in one process, on one database: caches, claims, events and RPC.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod agreement;

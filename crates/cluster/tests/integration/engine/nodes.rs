@@ -11,7 +11,7 @@ use cluster::link::LinkSettings;
 use cluster::state::{Bound, CacheId, Change, Machine};
 use cluster::{
     Cache, CacheDescription, CachedValue, Caches, Cluster, ClusterHandler, ClusterServices, Definition, EntryOwner,
-    Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Tasks, Ttl,
+    Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Ttl,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -33,7 +33,7 @@ pub(crate) struct World {
 /// A node with a cache of each kind.
 pub(crate) struct Node {
     pub(crate) caches: Caches,
-    pub(crate) tasks: Tasks,
+    pub(crate) rpc: rpc::Handlers,
     /// Cache whose entries are owned by nodes.
     pub(crate) own: Cache<String, u32>,
     /// Cache with shared entries, ten at most.
@@ -96,7 +96,7 @@ impl World {
         let node = Node {
             own: caches.cache(definition(1, "own", EntryOwner::Node, None)),
             shared: caches.cache(definition(2, "shared", EntryOwner::Shared, Some(MOST_SHARED))),
-            tasks: Tasks::new(),
+            rpc: rpc::Handlers::default(),
             caches,
             fenced: Arc::default(),
             cluster: None,
@@ -110,7 +110,7 @@ impl World {
         let services = ClusterServices {
             handler: Arc::new(IdleHandler(Arc::clone(&node.fenced))),
             caches: node.caches.clone(),
-            tasks: node.tasks.clone(),
+            rpc: node.rpc.clone(),
         };
         let options = Options {
             server_key: format!("server {number}"),
@@ -304,9 +304,5 @@ impl ClusterHandler for IdleHandler {
             std::thread::sleep(Duration::from_millis(millis));
         }
         .boxed()
-    }
-
-    fn on_request(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
-        std::future::ready(None).boxed()
     }
 }

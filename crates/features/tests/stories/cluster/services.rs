@@ -5,10 +5,34 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::StanzaError;
-use router::{AskError, Context, Flow, Service, async_trait};
+use router::{Context, Flow, Service, async_trait};
+use rpc::RpcError;
+use serde::{Deserialize, Serialize};
 use testkit::test_cluster::ClusterHarness;
 
 const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Serialize)]
+struct Note(&'static str);
+
+impl rpc::Message for Note {
+    const SERVICE: &'static str = "notes";
+}
+
+#[derive(Serialize)]
+struct Stray;
+
+impl rpc::Message for Stray {
+    const SERVICE: &'static str = "unknown";
+}
+
+#[derive(Serialize, Deserialize)]
+struct Question(String);
+
+impl rpc::Request for Question {
+    const NAME: &'static str = "test.question";
+    type Response = String;
+}
 
 /// Notes what it hears of other nodes.
 #[derive(Default)]
@@ -40,11 +64,6 @@ impl Service for Notes {
         self.0.lock().push(format!("{node}: {}", text(&message)));
     }
 
-    async fn node_request(&self, cx: &Context, node: u64, request: Bytes) -> Option<Bytes> {
-        let answer = format!("{} answers {node}: {}", cx.node(), text(&request));
-        (!request.is_empty()).then(|| answer.into())
-    }
-
     async fn messages_undelivered(&self, _cx: &Context, node: u64, messages: Vec<Bytes>) {
         let messages: Vec<_> = messages.iter().map(|message| text(message)).collect();
         self.0.lock().push(format!("not at {node}: {}", messages.join(" ")));
@@ -56,7 +75,7 @@ impl Service for Notes {
 }
 
 fn text(message: &[u8]) -> String {
-    String::from_utf8_lossy(message).into_owned()
+    rpc::decode(0, message).expect("a note")
 }
 
 #[tokio::test]
@@ -65,11 +84,11 @@ async fn a_service_gets_the_messages_of_another_node_in_order() {
     let notes = [1, 2].map(|node| Notes::connect(&cluster, node));
     let router = &cluster.harness(1).router;
     for message in ["one", "two", ""] {
-        assert!(router.forwarder().send_to_service(2, "notes", message.as_bytes()));
+        assert!(router.forwarder().send_to_service(2, &Note(message)));
     }
-    assert!(router.forwarder().send_to_service(2, "unknown", b"lost"));
+    assert!(router.forwarder().send_to_service(2, &Stray));
     assert!(
-        !router.forwarder().send_to_service(7, "notes", b"lost"),
+        !router.forwarder().send_to_service(7, &Note("lost")),
         "there is no node 7"
     );
     cluster.settle().await;
@@ -80,17 +99,15 @@ async fn a_service_gets_the_messages_of_another_node_in_order() {
 #[tokio::test]
 async fn a_service_answers_requests_of_another_node() {
     let cluster = ClusterHarness::open(2).await;
-    let _notes = [1, 2].map(|node| Notes::connect(&cluster, node));
-    let router = &cluster.harness(1).router;
-    let answer = router.forwarder().ask_service(2, "notes", b"how?", MINUTE).await;
-    assert_eq!(answer.as_deref(), Ok(&b"2 answers 1: how?"[..]));
-    for (node, service, request) in [(7, "notes", "how?"), (2, "unknown", "how?"), (2, "notes", "")] {
-        let answer = router
-            .forwarder()
-            .ask_service(node, service, request.as_bytes(), MINUTE)
-            .await;
-        assert_eq!(answer, Err(AskError::Gone), "{node} {service} {request}");
-    }
+    let cx = cluster.harness(1).router.context();
+    let question = Question("how?".to_owned());
+    assert_eq!(cx.call(2, &question, MINUTE).await, Err(RpcError::Unknown));
+
+    let other = cluster.harness(2).router.context();
+    other.register_rpc(|cx, node, Question(text)| async move { format!("{} answers {node}: {text}", cx.node()) });
+    let answer = cx.call(2, &question, MINUTE).await;
+    assert_eq!(answer.as_deref(), Ok("2 answers 1: how?"));
+    assert_eq!(cx.call(7, &question, MINUTE).await, Err(RpcError::Gone));
 }
 
 #[tokio::test]
@@ -98,13 +115,7 @@ async fn a_service_learns_that_a_node_has_died_and_what_it_has_missed() {
     let cluster = ClusterHarness::open(2).await;
     let notes = Notes::connect(&cluster, 1);
     for message in ["one", "two"] {
-        assert!(
-            cluster
-                .harness(1)
-                .router
-                .forwarder()
-                .send_to_service(2, "notes", message.as_bytes())
-        );
+        assert!(cluster.harness(1).router.forwarder().send_to_service(2, &Note(message)));
     }
     cluster.kill(2).await;
     assert_eq!(notes.take(), ["not at 2: one two", "1 sees []"]);
