@@ -4,7 +4,7 @@
 //! | to find | look in |
 //! |---|---|
 //! | the interface for the rest of the server, and its callbacks | `engine` ([`Cluster`], [`Membership`], [`ClusterHandler`]) |
-//! | caches shared by all nodes, and locks | `cache` ([`Caches`], [`Cache`], [`Lock`]) |
+//! | caches shared by all nodes, and locks | `cache` ([`Caches`], [`Cache`]) |
 //! | one owner for each key, such as a chat room | `cache` ([`Placement`], [`Claim`]) |
 //! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
 //! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the crate [`rpc`] |
@@ -35,7 +35,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use cache::{
     Cache, CacheDescription, CachedValue, Caches, Claim, ClearError, Definition, EntryOwner, EntryText, FoundEntries,
-    Info, Lock, Placed, Placement, Search, Ttl, WriteResult,
+    Info, Placed, Placement, Search, Ttl, WriteResult,
 };
 pub use calls::Targets;
 pub use engine::{

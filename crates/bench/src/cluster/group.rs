@@ -176,7 +176,7 @@ async fn enter_and_remove(sessions: Cache<String, Bytes>, key: String, end: Inst
     let mut latency = Histogram::default();
     while Instant::now() < end {
         let began = Instant::now();
-        let entered = sessions.put_if_free(&key, &value, Ttl::ForEver).await?;
+        let entered = sessions.put(&key, &value, Ttl::ForEver).await?;
         latency.record_time(began.elapsed());
         ensure_done(&entered)?;
 

@@ -43,21 +43,15 @@ where
     /// [`ClusterHandler::on_state_changed`](crate::ClusterHandler::on_state_changed), which runs while the state is locked.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
-        self.get_entry(key).map(|cached| cached.value)
-    }
-
-    /// Returns the value of a key with its stamp, owner and expiry time.
-    #[must_use]
-    pub fn get_entry(&self, key: &K) -> Option<CachedValue<V>> {
         let found = self
             .find(&bytes(key))
             .filter(|(entry, _)| is_alive(entry.expires_at_micros));
         let cached = found.and_then(|(entry, me)| self.cached(&entry, me));
         self.counters.count(cached.is_some());
-        cached
+        cached.map(|cached| cached.value)
     }
 
-    /// Returns all entries, in no order. For consoles and tests.
+    /// Returns all entries, in no order.
     #[must_use]
     pub fn entries(&self) -> Vec<(K, CachedValue<V>)> {
         let seen = self.caches.inner.backend.read(|machine, me| {
@@ -92,39 +86,6 @@ where
             written = self.write(&key, &value, until, own, expect).await?;
         }
         Ok(written)
-    }
-
-    /// Writes a value if the key has none.
-    ///
-    /// # Errors
-    /// If the cluster did not decide in time. The write may still happen.
-    pub async fn put_if_free(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
-        let (key, value, until, stamp) = (bytes(key), bytes(value), ttl.until(), random_id());
-        let written = self.write(&key, &value, until, stamp, Expect::Free).await?;
-        match &written {
-            WriteResult::Taken(cached) if cached.is_expired() => {
-                self.write(&key, &value, until, stamp, Expect::Stamp(cached.stamp))
-                    .await
-            }
-            _ => Ok(written),
-        }
-    }
-
-    /// Replaces the value that has this stamp. If the entries of the cache are owned by nodes, this node becomes the
-    /// owner.
-    ///
-    /// # Errors
-    /// If the cluster did not decide in time. The write may still happen.
-    pub async fn compare_and_set(
-        &self,
-        key: &K,
-        stamp: u64,
-        value: &V,
-        ttl: Ttl,
-    ) -> Result<WriteResult<V>, ProposeError> {
-        let (key, value) = (bytes(key), bytes(value));
-        self.write(&key, &value, ttl.until(), random_id(), Expect::Stamp(stamp))
-            .await
     }
 
     /// Changes an entry to the result of `change`, and retries when another write came first. `None` removes the entry.
@@ -180,18 +141,6 @@ where
             }
         }
         Ok(WriteResult::Stale)
-    }
-
-    /// Removes the entry of a key if it has this stamp.
-    ///
-    /// # Errors
-    /// If the cluster did not decide in time. The write may still happen.
-    pub async fn remove_if(&self, key: &K, stamp: u64) -> Result<WriteResult<V>, ProposeError> {
-        let key = bytes(key);
-        match self.find(&key).filter(|(entry, _)| entry.stamp == stamp) {
-            Some((entry, _)) => self.remove_entry(&key, entry.owner, stamp).await,
-            None => Ok(WriteResult::Stale),
-        }
     }
 
     async fn remove_entry(

@@ -1,16 +1,12 @@
-//! Distributed locks: one node holds a lock until it releases it, dies, or the lease of the lock ends.
+//! The lock behind a claim: one node holds it until it releases it, dies, or the lease of the lock ends.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
-use super::definition::{Definition, micros};
-use super::entries::Cache;
+use super::definition::micros;
 use super::registry::{Caches, random_id};
-use super::value::bytes;
 use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};
 use crate::{NodeId, ProposeError, clock};
 
@@ -20,7 +16,7 @@ use crate::{NodeId, ProposeError, clock};
 /// clocks. A process may also be paused right after it has checked [`is_held`](Self::is_held). So an action that must
 /// not happen twice has to check the [`token`](Self::token): each holder's token is higher than all earlier ones.
 #[must_use = "a lock is released when it is dropped"]
-pub struct Lock {
+pub(super) struct Lock {
     caches: Caches,
     cache: CacheId,
     key: Bytes,
@@ -28,21 +24,6 @@ pub struct Lock {
     token: u64,
     until: Instant,
     runtime: Handle,
-}
-
-impl<K, V> Cache<K, V>
-where
-    K: Serialize + DeserializeOwned,
-    V: Serialize + DeserializeOwned,
-{
-    /// Takes the lock of a key for the duration `lease`; `None` if another holder has it. Locks and entries of the same
-    /// key are independent.
-    ///
-    /// # Errors
-    /// If the cluster did not decide in time. The lock may still be taken; it is then free again when its lease ends.
-    pub async fn lock(&self, key: &K, lease: Duration) -> Result<Option<Lock>, ProposeError> {
-        Lock::take(&self.caches, Definition::locks(self.definition.id), bytes(key), lease).await
-    }
 }
 
 impl Lock {
@@ -68,13 +49,13 @@ impl Lock {
 
     /// Fencing token: higher than that of every earlier holder.
     #[must_use]
-    pub fn token(&self) -> u64 {
+    pub(super) fn token(&self) -> u64 {
         self.token
     }
 
     /// Returns `true` if the lock is still held, as far as this node can know.
     #[must_use]
-    pub fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         let backend = &self.caches.inner.backend;
         let has_token = || {
             let entry = backend.read(|machine, _| machine.get(self.cache, &self.key).map(|entry| entry.stamp));
@@ -83,23 +64,11 @@ impl Lock {
         Instant::now() < self.until && backend.is_active() && has_token()
     }
 
-    /// Extends the lease to this duration from now on; `false` if the lock is lost.
-    ///
-    /// # Errors
-    /// If the cluster did not decide in time. The lease may still be extended.
-    pub async fn renew(&mut self, lease: Duration) -> Result<bool, ProposeError> {
-        if self.is_held() {
-            self.claim(lease).await
-        } else {
-            Ok(false)
-        }
-    }
-
     /// Releases the lock, and waits until the cluster has processed that.
     ///
     /// # Errors
     /// If the cluster did not decide in time. The lock is free when its lease ends.
-    pub async fn release(mut self) -> Result<(), ProposeError> {
+    pub(super) async fn release(mut self) -> Result<(), ProposeError> {
         let token = std::mem::take(&mut self.token);
         release(&self.caches, self.cache, &self.key, token).await
     }
@@ -118,14 +87,10 @@ impl Lock {
             })
         };
         match self.caches.inner.backend.write(claim).await? {
-            // If the lock was lost in between, the existing one is another lock.
-            Outcome::Locked(token) if self.token == 0 || self.token == token => {
-                (self.token, self.until) = (token, until);
-                Ok(true)
-            }
             Outcome::Locked(token) => {
                 self.token = token;
-                Ok(false)
+                self.until = until;
+                Ok(true)
             }
             Outcome::Taken(_) => Ok(false),
             Outcome::Done | Outcome::Stale | Outcome::Refused | Outcome::Full => Err(ProposeError::Undecided),

@@ -34,6 +34,5 @@ pub use browse::{ClearError, EntryText, FoundEntries, Search};
 pub use claims::{Claim, Placed, Placement};
 pub use definition::{CacheDescription, Definition, EntryOwner, Info, Ttl};
 pub use entries::Cache;
-pub use lock::Lock;
 pub use registry::Caches;
 pub use value::{CachedValue, WriteResult};

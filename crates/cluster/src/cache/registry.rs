@@ -164,15 +164,6 @@ impl Caches {
         }
     }
 
-    /// Returns the names of all caches, sorted.
-    #[must_use]
-    pub fn names(&self) -> Vec<&'static str> {
-        let registered = self.inner.registered.lock();
-        let mut names: Vec<_> = registered.values().map(|registered| registered.name).collect();
-        names.sort_unstable();
-        names
-    }
-
     fn definitions(&self) -> Vec<Definition> {
         let registered = self.inner.registered.lock();
         registered

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use text::StaticText;
 
+use super::lock::Lock;
 use super::{Cache, CacheDescription, Caches, ClearError, Definition, EntryOwner, Search, Ttl, WriteResult};
 use crate::state::{Bound, CacheId};
 
@@ -30,6 +31,11 @@ fn cache(caches: &Caches, owner: EntryOwner, most: Option<u64>) -> Cache<String,
     })
 }
 
+async fn take_lock(caches: &Caches, lease: Duration) -> Option<Lock> {
+    let locks = Definition::locks(CacheId(9));
+    Lock::take(caches, locks, "a".into(), lease).await.unwrap()
+}
+
 fn key(text: &str) -> String {
     text.to_owned()
 }
@@ -44,16 +50,9 @@ async fn a_written_value_is_read() {
             assert_eq!(words.put(&a, &value, Ttl::ForEver).await, Ok(WriteResult::Done));
             assert_eq!(words.get(&a), Some(value));
         }
-        let cached = words.get_entry(&a).unwrap();
-        assert_eq!(cached.is_mine, owner == EntryOwner::Node);
-        assert_eq!(
-            words.put_if_free(&a, &4, Ttl::ForEver).await,
-            Ok(WriteResult::Taken(cached.clone()))
-        );
-        let set = words.compare_and_set(&a, cached.stamp, &5, Ttl::ForEver).await;
+        assert_eq!(words.entries()[0].1.is_mine, owner == EntryOwner::Node);
+        let set = words.update(&a, |_| Some((5, Ttl::ForEver))).await;
         assert_eq!(set, Ok(WriteResult::Done));
-        let late = words.compare_and_set(&a, cached.stamp, &6, Ttl::ForEver).await;
-        assert_eq!(late, Ok(WriteResult::Taken(words.get_entry(&a).unwrap())));
         // The value that was set has another stamp. `put` replaces it anyway.
         assert_eq!(words.put(&a, &7, Ttl::ForEver).await, Ok(WriteResult::Done));
         let add = |cached: Option<&super::CachedValue<u32>>| {
@@ -62,7 +61,6 @@ async fn a_written_value_is_read() {
         words.update(&a, add).await.unwrap();
         words.update(&key("b"), add).await.unwrap();
         assert_eq!((words.get(&a), words.get(&key("b"))), (Some(8), Some(1)));
-        assert_eq!(words.remove_if(&a, cached.stamp).await, Ok(WriteResult::Stale));
         assert_eq!(words.remove(&a).await, Ok(WriteResult::Done));
         assert_eq!(words.remove(&a).await, Ok(WriteResult::Stale));
         assert_eq!(words.update(&key("b"), |_| None).await, Ok(WriteResult::Done));
@@ -76,31 +74,36 @@ async fn entries_and_locks_expire() {
     let words = cache(&caches, EntryOwner::Shared, None);
     let (a, short) = (key("a"), Duration::from_millis(30));
     words.put(&a, &1, Ttl::For(short)).await.unwrap();
-    let lock = words.lock(&a, short).await.unwrap().unwrap();
+    let lock = take_lock(&caches, short).await.unwrap();
     assert!(lock.is_held() && words.get(&a) == Some(1));
-    assert!(words.lock(&a, short).await.unwrap().is_none());
+    assert!(take_lock(&caches, short).await.is_none());
     tokio::time::sleep(short).await;
     assert!(!lock.is_held());
     assert_eq!(words.get(&a), None, "expired, although it was not removed yet");
-    assert_eq!(words.put_if_free(&a, &2, Ttl::For(short)).await, Ok(WriteResult::Done));
+    assert_eq!(
+        words
+            .update(&a, |cached| cached.is_none().then_some((2, Ttl::For(short))))
+            .await,
+        Ok(WriteResult::Done)
+    );
     tokio::time::sleep(short).await;
     caches.expire_local();
     assert_eq!(caches.info()[0].size.entries, 0);
-    let next = words.lock(&a, short).await.unwrap().unwrap();
+    let next = take_lock(&caches, short).await.unwrap();
     assert!(next.token() > lock.token());
     next.release().await.unwrap();
     drop(lock);
-    assert!(words.lock(&a, short).await.unwrap().is_some());
+    assert!(take_lock(&caches, short).await.is_some());
 }
 
 #[tokio::test]
 async fn a_dropped_lock_is_released() {
-    let words = cache(&Caches::new(), EntryOwner::Shared, None);
-    let mut lock = words.lock(&key("a"), Duration::from_secs(60)).await.unwrap().unwrap();
-    assert!(lock.renew(Duration::from_secs(90)).await.unwrap() && lock.is_held());
+    let caches = Caches::new();
+    let lock = take_lock(&caches, Duration::from_secs(60)).await.unwrap();
+    assert!(lock.is_held());
     drop(lock);
     tokio::task::yield_now().await;
-    assert!(words.lock(&key("a"), Duration::from_secs(60)).await.unwrap().is_some());
+    assert!(take_lock(&caches, Duration::from_secs(60)).await.is_some());
 }
 
 #[tokio::test]
@@ -112,8 +115,8 @@ async fn caches_are_listed_with_their_statistics() {
         words.put(&key(word), &1, Ttl::ForEver).await.unwrap();
     }
     assert_eq!((words.get(&key("one")), words.get(&key("two"))), (None, Some(1)));
-    assert_eq!(caches.names(), ["sessions", "words"]);
     let [sessions, words] = caches.info().try_into().unwrap();
+    assert_eq!([sessions.name, words.name], ["sessions", "words"]);
     assert_eq!((sessions.hits, sessions.misses, sessions.size.entries), (1, 0, 0));
     assert_eq!((words.hits, words.misses, words.evictions), (1, 1, 1));
     assert_eq!((words.size.entries, words.size.bytes), (2, 4 + 6 + 2));

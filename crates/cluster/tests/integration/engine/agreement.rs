@@ -53,7 +53,7 @@ async fn states_are_equal_at_the_same_log_index() {
     );
 }
 
-/// Every node writes entries of all kinds: owned, shared beyond the limit, short-lived, locks.
+/// Every node writes entries of all kinds: owned, shared beyond the limit, short-lived, claims.
 async fn write(world: &World, round: u32) {
     let writing = world.nodes.iter().enumerate().map(|(number, node)| async move {
         for entry in 0..40 {
@@ -65,7 +65,7 @@ async fn write(world: &World, round: u32) {
             if entry % 3 == 0 {
                 node.own.remove(&format!("own {number} {}", entry % 7)).await.unwrap();
             }
-            drop(node.own.lock(&key, Duration::from_millis(300)).await.unwrap());
+            drop(node.tickets.claim(&key).await.unwrap());
         }
     });
     join_all(writing).await;

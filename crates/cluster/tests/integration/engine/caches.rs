@@ -1,5 +1,6 @@
 //! Cache entries on several nodes: competing writes, visibility, expiry and eviction.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster::{Ttl, WriteResult};
@@ -14,21 +15,22 @@ async fn one_of_three_concurrent_compare_and_sets_wins() {
     for round in 0..20 {
         world.nodes[round % 3].put_shared(&key, 0).await;
         until(|| world.nodes.iter().all(|node| node.shared.get(&key) == Some(0))).await;
-        let stamp = world.nodes[0].shared.get_entry(&key).unwrap().stamp;
-        let setting = (1..=3).map(|value| {
-            let shared = &world.nodes[usize::try_from(value - 1).unwrap()].shared;
+        let setting = world.nodes.iter().zip(1_u32..).map(|(node, value)| {
             let key = &key;
             async move {
-                let written = shared.compare_and_set(key, stamp, &value, Ttl::ForEver).await.unwrap();
-                (value, written)
+                // The last attempt is the one that was committed.
+                let has_won = AtomicBool::new(false);
+                let set_if_zero = |cached: Option<&cluster::CachedValue<u32>>| {
+                    let current = cached.unwrap().value;
+                    has_won.store(current == 0, Ordering::Relaxed);
+                    Some((if current == 0 { value } else { current }, Ttl::ForEver))
+                };
+                node.shared.update(key, set_if_zero).await.unwrap();
+                has_won.load(Ordering::Relaxed).then_some(value)
             }
         });
         let written = join_all(setting).await;
-        let winners: Vec<u32> = written
-            .iter()
-            .filter(|(_, written)| *written == WriteResult::Done)
-            .map(|(value, _)| *value)
-            .collect();
+        let winners: Vec<u32> = written.iter().flatten().copied().collect();
         let [winner] = winners[..] else { panic!("{written:?}") };
         for node in &world.nodes {
             comes_to(|| node.shared.get(&key), Some(winner)).await;

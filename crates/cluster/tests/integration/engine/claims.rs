@@ -51,6 +51,7 @@ async fn is_lost(claim: &Claim) -> bool {
 async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
     let world = World::together(3).await;
     let rooms = placements(&world);
+    let mut last_token = 0;
     for _ in 0..20 {
         let placed = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
         let (mut claims, mut told) = (Vec::new(), Vec::new());
@@ -67,7 +68,8 @@ async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
         for rooms in &rooms {
             comes_to(|| rooms.owner(&hall()), Some(owner)).await;
         }
-        assert!(claim.is_valid());
+        assert!(claim.is_valid() && claim.token() > last_token);
+        last_token = claim.token();
         claim.release().await.unwrap();
     }
 }

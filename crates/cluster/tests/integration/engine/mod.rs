@@ -7,7 +7,6 @@ mod calls;
 mod claims;
 mod copied_database;
 mod events;
-mod locks;
 mod nodes;
 mod registry;
 mod switching;

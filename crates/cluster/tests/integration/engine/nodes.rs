@@ -11,7 +11,7 @@ use cluster::link::LinkSettings;
 use cluster::state::{Bound, CacheId, Change, Machine};
 use cluster::{
     Cache, CacheDescription, CachedValue, Caches, Cluster, ClusterHandler, ClusterServices, Definition, EntryOwner,
-    Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Ttl,
+    Event, Fence, MemberStatus, Membership, NodeId, Options, Placement, Settings, Ttl,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -38,6 +38,7 @@ pub(crate) struct Node {
     pub(crate) own: Cache<String, u32>,
     /// Cache with shared entries, ten at most.
     pub(crate) shared: Cache<String, u32>,
+    pub(crate) tickets: Placement<String>,
     /// Number of calls of `ClusterHandler::on_fenced`.
     pub(crate) fenced: Arc<AtomicUsize>,
     cluster: Option<Cluster>,
@@ -96,6 +97,7 @@ impl World {
         let node = Node {
             own: caches.cache(definition(1, "own", EntryOwner::Node, None)),
             shared: caches.cache(definition(2, "shared", EntryOwner::Shared, Some(MOST_SHARED))),
+            tickets: Placement::new(&caches, CacheId(4), "tickets", CacheDescription::UNKNOWN.describe),
             rpc: rpc::Handlers::default(),
             caches,
             fenced: Arc::default(),

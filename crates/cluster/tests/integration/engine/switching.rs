@@ -19,11 +19,6 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
     for (number, node) in world.nodes.iter().enumerate() {
         node.put_shared("of all", u32::try_from(number).unwrap()).await;
     }
-    let lock = world.nodes[0]
-        .shared
-        .lock(&"a".to_owned(), Duration::from_secs(60))
-        .await;
-    let lock = lock.unwrap().unwrap();
 
     world.switch(true).await;
     // If several nodes had the same key, the first one to publish keeps it.
@@ -40,21 +35,11 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
     for node in &world.nodes {
         comes_to(|| node.sees(), pairs(&all)).await;
     }
-    assert!(lock.is_held());
-    let again = world.nodes[1]
-        .shared
-        .lock(&"a".to_owned(), Duration::from_secs(1))
-        .await;
-    assert!(
-        again.unwrap().is_none(),
-        "a lock is kept when its node joins the cluster"
-    );
     world.nodes[2].put_shared("later", 5).await;
     world.nodes[1].own.remove(&"own 1".to_owned()).await.unwrap();
     comes_to(|| world.nodes[0].shared.get(&"later".to_owned()), Some(5)).await;
 
     world.switch(false).await;
-    assert!(lock.is_held());
     for (number, node) in world.nodes.iter().enumerate() {
         let mut expected = vec![
             ("of all".to_owned(), of_all),
@@ -73,7 +58,6 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
         node.put_own(&format!("own {number}"), 2).await;
         assert_eq!(node.own.get(&format!("own {number}")), Some(2));
     }
-    lock.release().await.unwrap();
 
     world.switch(true).await;
     for node in &world.nodes {
@@ -142,33 +126,24 @@ async fn a_node_that_was_cut_off_gets_its_own_entries_back_but_restores_no_remov
     let world = World::together(3).await;
     let cut_off = (world.senior() + 1) % 3;
     let (node, other) = (&world.nodes[cut_off], &world.nodes[(cut_off + 1) % 3]);
-    let a = "a".to_owned();
     node.put_own("own", 1).await;
     node.put_shared("goes", 2).await;
     node.put_shared("stays", 3).await;
-    let lock = node.shared.lock(&a, Duration::from_secs(60)).await.unwrap().unwrap();
     let number = node.id();
 
     world.freeze(cut_off, Duration::from_secs(9));
     until(|| other.cluster().status().members.len() == 2).await;
     assert_eq!(other.sees(), pairs(&[("goes", 2), ("stays", 3)]));
     other.shared.remove(&"goes".to_owned()).await.unwrap();
-    let next = other.shared.lock(&a, Duration::from_secs(60)).await.unwrap().unwrap();
-    assert!(next.token() > lock.token());
-    // The paused node still reads its old entries. But its locks do not count any more.
+    // The paused node still reads its old entries.
     assert_eq!(node.sees(), pairs(&[("goes", 2), ("own", 1), ("stays", 3)]));
-    assert!(!lock.is_held(), "the fence has closed by itself");
+    assert!(!node.cluster().fence().is_open(), "the fence has closed by itself");
 
     until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
     for node in &world.nodes {
         comes_to(|| node.sees(), pairs(&[("own", 1), ("stays", 3)])).await;
     }
-    assert!(node.own.get_entry(&"own".to_owned()).unwrap().is_mine);
-    // A busy machine may renew the node's own lease late, and until then no lock counts.
-    until(|| next.is_held()).await;
-    assert!(!lock.is_held());
-    drop(lock);
-    assert!(node.shared.lock(&a, Duration::from_secs(1)).await.unwrap().is_none());
+    assert!(node.own.entries()[0].1.is_mine);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
