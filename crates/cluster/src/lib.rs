@@ -1,11 +1,11 @@
-//! Clustering: membership, shared caches, locks, tasks, and ordered delivery of bytes between nodes. This crate knows
+//! Clustering: membership, the clustered cache, RPC, and ordered delivery of bytes between nodes. This crate knows
 //! nothing about XMPP.
 //!
 //! | to find | look in |
 //! |---|---|
 //! | the interface for the rest of the server, and its callbacks | `engine` ([`Cluster`], [`Membership`], [`ClusterHandler`]) |
-//! | caches shared by all nodes, and locks | `cache` ([`Caches`], [`Cache`]) |
-//! | one owner for each key, such as a chat room | `cache` ([`Placement`], [`Claim`]) |
+//! | the clustered cache and its [`tables`] | `cache` ([`ClusteredCache`], [`Directory`], [`Entries`]) |
+//! | one owner for each key, such as a chat room | `cache` ([`Claims`], [`Claim`]) |
 //! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
 //! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the crate [`rpc`] |
 //! | replicated state: members and cache entries | `state` |
@@ -34,8 +34,9 @@ pub mod voters;
 use async_recursion::async_recursion as boxed;
 
 pub use cache::{
-    Cache, CacheDescription, CachedValue, Caches, Claim, ClearError, Definition, EntryOwner, EntryText, FoundEntries,
-    Info, Placed, Placement, Search, Ttl, WriteResult,
+    CacheDescription, CachedValue, Claim, Claims, ClearError, ClusteredCache, Definition, Directory, DirectoryChange,
+    DirectoryEntry, DirectoryWriter, Entries, EntryText, FoundEntries, Info, InsertError, Placed, Search, Table,
+    TableKind, Ttl, WriteResult, tables,
 };
 pub use calls::Targets;
 pub use engine::{

@@ -25,7 +25,7 @@ mod settings;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use auth::Authenticator;
-use cluster::{Caches, Placement, state::CacheId};
+use cluster::{Claims, ClusteredCache, tables};
 use parking_lot::Mutex;
 use protocol::{ns, stream::Limits, xep::Xep};
 use router::{Registration, Router};
@@ -55,7 +55,7 @@ pub struct Server {
     authenticator: Authenticator,
     settings: LiveSettings,
     /// Nodes that components are connected to, by domain.
-    placement: Placement<String>,
+    placement: Claims<String>,
     /// Components that are connected to this node, by domain.
     connected: Mutex<HashMap<String, Arc<Component>>>,
     outages: Outages,
@@ -66,24 +66,22 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates the service, and registers the domains of all components. `id` is for the table of connected components,
-    /// which is listed among the cluster's caches.
+    /// Creates the service, and registers the domains of all components.
     ///
     /// # Panics
-    /// If the router has such a service already, if a cache has the same number, or outside of a tokio runtime.
+    /// If the router has such a service already, if [`tables::COMPONENTS`] is open, or outside of a tokio runtime.
     #[must_use]
     pub fn new(
         router: &Arc<Router>,
         authenticator: Authenticator,
-        caches: &Caches,
-        id: CacheId,
+        cache: &ClusteredCache,
         settings: LiveSettings,
     ) -> Arc<Self> {
         let server = Arc::new(Self {
             router: router.clone(),
             authenticator,
             settings,
-            placement: Placement::new(caches, id, "components", service::describe),
+            placement: cache.claims(tables::COMPONENTS),
             connected: Mutex::default(),
             outages: Outages::default(),
             registered: Mutex::default(),

@@ -31,12 +31,6 @@ pub(crate) fn not_connected() -> StanzaError {
     StanzaError::with_text(Condition::RemoteServerTimeout, "this component is not connected")
 }
 
-/// An entry for the console: the domain of the component.
-pub(crate) fn describe(key: &[u8], _value: &[u8]) -> (String, String) {
-    let domain = postcard::from_bytes::<&str>(key).unwrap_or_default();
-    (domain.to_owned(), String::new())
-}
-
 #[async_trait]
 impl Service for ComponentService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use auth::{Authenticator, SystemRandom};
-use cluster::{Caches, state::CacheId};
+use cluster::ClusteredCache;
 use features::{RoomArchives, UploadService};
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
 use ops::{Actor, Role, Services};
@@ -71,7 +71,7 @@ impl Server {
         let mut settings = features::Settings::default();
         settings.archive.has_full_text = true;
         let (settings, commands) = (settings.live(), Arc::new(adhoc::Commands::default()));
-        let ownership = Arc::new(ClusterOwnership::new(&Caches::new(), CacheId(10)));
+        let ownership = Arc::new(ClusterOwnership::new(&ClusteredCache::new()));
         let rooms = Rooms::new(&storage, muc::Settings::default().live(), ownership).await;
         let rooms = rooms.expect("the rooms start");
         rooms.set_archive(Arc::new(RoomArchives::new(&settings)));

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster::{Caches, Placed, Placement, state::CacheId};
+use cluster::{Claims, ClusteredCache, Placed, tables};
 use events::Filter;
 use foldhash::HashMap;
 use router::Router;
@@ -22,20 +22,21 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay after an error of the database, and between two attempts to become the node that numbers.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// The only key of [`tables::EVENTS`].
+const CLAIM_KEY: &str = "events";
+
 /// The table that has the node which numbers events.
 #[derive(Clone)]
-pub struct EventNode(Arc<Placement<()>>);
+pub struct EventNode(Arc<Claims<String>>);
 
 impl EventNode {
-    /// Creates the table. It is listed among the cluster's caches.
+    /// Opens [`tables::EVENTS`].
     ///
     /// # Panics
-    /// If a cache has the same number.
+    /// If it is already open.
     #[must_use]
-    pub fn new(caches: &Caches, id: CacheId) -> Self {
-        Self(Arc::new(Placement::new(caches, id, "events", |_, _| {
-            ("events".to_owned(), String::new())
-        })))
+    pub fn new(cache: &ClusteredCache) -> Self {
+        Self(Arc::new(cache.claims(tables::EVENTS)))
     }
 }
 
@@ -127,8 +128,8 @@ impl Integrations {
             while self.loaded.load().subscribers == 0 {
                 let _ = changes.changed().await;
             }
-            if placement.owner(&()).is_none()
-                && let Ok(Placed::Here(claim)) = placement.claim(&()).await
+            if placement.owner(&CLAIM_KEY.to_owned()).is_none()
+                && let Ok(Placed::Here(claim)) = placement.claim(&CLAIM_KEY.to_owned()).await
             {
                 let numbered = watch::Sender::new(());
                 tokio::select! {

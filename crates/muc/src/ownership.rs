@@ -1,6 +1,6 @@
-//! Decides which node runs a room. In a cluster that is [`cluster::Placement`]; tests have their own.
+//! Decides which node runs a room. In a cluster that is [`cluster::Claims`]; tests have their own.
 
-use cluster::{Caches, Placed, Placement, state::CacheId};
+use cluster::{Claims, ClusteredCache, Placed, tables};
 use router::async_trait;
 
 /// Decides which node runs a room, by the address of the room.
@@ -38,23 +38,17 @@ pub trait RoomClaim: Send + Sync + 'static {
 }
 
 /// Ownership that all nodes of a cluster agree on.
-pub struct ClusterOwnership(Placement<String>);
+pub struct ClusterOwnership(Claims<String>);
 
 impl ClusterOwnership {
-    /// Creates the table of rooms, which is listed among the cluster's caches.
+    /// Opens [`tables::ROOMS`].
     ///
     /// # Panics
-    /// If a cache has the same number, or outside of a tokio runtime.
+    /// If it is already open, or outside of a tokio runtime.
     #[must_use]
-    pub fn new(caches: &Caches, id: CacheId) -> Self {
-        Self(Placement::new(caches, id, "rooms", describe))
+    pub fn new(cache: &ClusteredCache) -> Self {
+        Self(cache.claims(tables::ROOMS))
     }
-}
-
-/// An entry for the console: the address of the room.
-fn describe(key: &[u8], _value: &[u8]) -> (String, String) {
-    let room = postcard::from_bytes::<&str>(key).unwrap_or_default();
-    (room.to_owned(), String::new())
 }
 
 #[async_trait]

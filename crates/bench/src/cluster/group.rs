@@ -7,10 +7,10 @@ use crate::report::Report;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, CacheId, Change, Machine};
+use cluster::state::{Bound, Change, Machine};
 use cluster::{
-    Cache, CacheDescription, Caches, Cluster, ClusterHandler, ClusterServices, Definition, EntryOwner, Fence,
-    MemberStatus, Membership, NodeId, Options, Settings, Ttl, WriteResult,
+    CacheDescription, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition, Entries, Fence,
+    MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl, WriteResult,
 };
 use futures_util::future::{BoxFuture, try_join_all};
 use std::future::ready;
@@ -54,7 +54,7 @@ struct Group {
 
 struct Node {
     cluster: Cluster,
-    sessions: Cache<String, Bytes>,
+    sessions: Entries<String, Bytes>,
 }
 
 impl Group {
@@ -79,11 +79,9 @@ impl Group {
     }
 
     async fn node(&self, number: usize) -> anyhow::Result<Node> {
-        let caches = Caches::new();
-        let sessions = caches.cache(Definition {
-            id: CacheId(1),
-            name: "sessions",
-            owner: EntryOwner::Node,
+        let caches = ClusteredCache::new();
+        let sessions = caches.entries(Definition {
+            table: Table::new(1, "sessions", TableKind::Directory),
             bound: Bound::default(),
             description: CacheDescription::UNKNOWN,
         });
@@ -171,7 +169,7 @@ fn options(number: usize) -> Options {
 }
 
 /// Enters and removes the same session entry until `end`.
-async fn enter_and_remove(sessions: Cache<String, Bytes>, key: String, end: Instant) -> anyhow::Result<Histogram> {
+async fn enter_and_remove(sessions: Entries<String, Bytes>, key: String, end: Instant) -> anyhow::Result<Histogram> {
     let value = Bytes::from(vec![b'.'; VALUE_LENGTH]);
     let mut latency = Histogram::default();
     while Instant::now() < end {

@@ -221,12 +221,12 @@ fn keep(
 
 fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mut Machine) {
     for definition in caches {
-        to.apply(Command::Bound(definition.id, definition.bound), &mut Vec::new());
-        for put in own(from, me, definition.id, STANDALONE).chain(shared(from, definition.id)) {
+        to.apply(Command::Bound(definition.table.id, definition.bound), &mut Vec::new());
+        for put in own(from, me, definition.table.id, STANDALONE).chain(shared(from, definition.table.id)) {
             to.apply(Command::Put(put), &mut Vec::new());
         }
         if locks == Locks::Keep {
-            for put in own(from, me, Definition::locks(definition.id), STANDALONE) {
+            for put in own(from, me, Definition::locks(definition.table.id), STANDALONE) {
                 to.apply(Command::Put(put), &mut Vec::new());
             }
         }

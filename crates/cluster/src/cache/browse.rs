@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use text::{StaticText, Text, Translatable, text};
 
 use super::definition::CacheDescription;
-use super::registry::Caches;
+use super::registry::ClusteredCache;
 use super::value::is_alive;
 use crate::state::{CacheId, Command, Remove};
 use crate::{NodeId, ProposeError};
@@ -44,7 +44,7 @@ pub struct EntryText {
     pub bytes: usize,
 }
 
-/// Error of [`Caches::clear`].
+/// Error of [`ClusteredCache::clear`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClearError {
     /// No cache has this name.
@@ -70,7 +70,7 @@ text::impl_display!(ClearError);
 /// Limit for commands in flight.
 const MAX_IN_FLIGHT: usize = 256;
 
-impl Caches {
+impl ClusteredCache {
     /// Searches the cache with this name; `None` if it does not exist. Reads the whole cache, so it is for consoles
     /// only.
     #[must_use]

@@ -28,9 +28,10 @@ use text::StaticText;
 use tokio::time::{sleep, timeout};
 
 use super::backend::STANDALONE;
-use super::definition::{CacheDescription, Counters, Definition, EntryOwner};
+use super::definition::{CacheDescription, Counters, Definition};
 use super::lock::{Lock, release};
-use super::registry::Caches;
+use super::registry::ClusteredCache;
+use super::tables::Table;
 use super::value::bytes;
 use crate::state::{Bound, CacheId};
 use crate::{NodeId, ProposeError};
@@ -42,15 +43,15 @@ const LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// Interval between searches for claims without a holder.
 pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Decides which node owns a key.
-pub struct Placement<K> {
-    claims: Arc<Claims>,
+/// Handle to a table of ownership claims, which decides which node owns a key.
+pub struct Claims<K> {
+    claims: Arc<Inner>,
     /// Claims of [`Self::owner_or_claim`].
     kept: Mutex<HashMap<Bytes, Claim>>,
     key: PhantomData<fn(K)>,
 }
 
-/// Result of [`Placement::claim`].
+/// Result of [`Claims::claim`].
 pub enum Placed {
     /// This node has the key now, with this claim.
     Here(Claim),
@@ -68,23 +69,14 @@ pub struct Claim {
     reservation: Reservation,
 }
 
-impl<K: Serialize> Placement<K> {
-    /// Creates a placement. It has the number and the name of a [cache](Definition), and is listed in the console like
-    /// one. `describe` is called as [`CacheDescription::describe`]; the value has no meaning.
-    ///
-    /// # Panics
-    /// If a cache has the same number or name, or outside of a tokio runtime.
-    #[must_use]
-    pub fn new(
-        caches: &Caches,
-        id: CacheId,
-        name: &'static str,
+impl<K: Serialize> Claims<K> {
+    pub(super) fn new(
+        caches: &ClusteredCache,
+        table: Table,
         describe: fn(key: &[u8], value: &[u8]) -> (String, String),
     ) -> Self {
         let definition = Definition {
-            id,
-            name,
-            owner: EntryOwner::Node,
+            table,
             // One entry for each `Claim`, so the holders set the limit.
             bound: Bound::default(),
             description: CacheDescription {
@@ -93,20 +85,16 @@ impl<K: Serialize> Placement<K> {
                 describe,
             },
         };
-        let claims = Arc::new(Claims {
+        let claims = Arc::new(Inner {
             caches: caches.clone(),
-            cache: Definition::locks(id),
+            cache: Definition::locks(table.id),
             reserved: Mutex::default(),
             lookups: Counters::default(),
         });
         let counted = Arc::downgrade(&claims);
-        caches.register(
-            claims.cache,
-            name,
-            definition.description,
-            Some(definition),
-            move || counted.upgrade().map_or((0, 0), |claims| claims.lookups.read()),
-        );
+        caches.register(table, definition.description, Some(definition), move || {
+            counted.upgrade().map_or((0, 0), |claims| claims.lookups.read())
+        });
         tokio::spawn(clean_up(Arc::downgrade(&claims)));
         Self {
             claims,
@@ -205,8 +193,8 @@ impl Claim {
 }
 
 /// Claims of this node. Each is a lock.
-struct Claims {
-    caches: Caches,
+struct Inner {
+    caches: ClusteredCache,
     /// Cache with the locks.
     cache: CacheId,
     /// Keys for which this node has a [`Claim`], or waits for one.
@@ -216,17 +204,17 @@ struct Claims {
 
 /// Keeps other tasks of this node from claiming a key.
 struct Reservation {
-    claims: Arc<Claims>,
+    claims: Arc<Inner>,
     key: Bytes,
 }
 
 #[crate::boxed]
-async fn claim(claims: Arc<Claims>, key: Bytes) -> Result<Placed, ProposeError> {
+async fn claim(claims: Arc<Inner>, key: Bytes) -> Result<Placed, ProposeError> {
     let placed = timeout(TIMEOUT, claims.place(key)).await;
     placed.unwrap_or(Err(ProposeError::Undecided))
 }
 
-impl Claims {
+impl Inner {
     async fn place(self: &Arc<Self>, key: Bytes) -> Result<Placed, ProposeError> {
         self.caches.inner.period.opened().await;
         let Some(reservation) = self.reserve(&key) else {
@@ -289,11 +277,11 @@ impl Claims {
     }
 }
 
-/// Releases claims without a holder, until the placement and all its claims are dropped.
-async fn clean_up(placement: Weak<Claims>) {
+/// Releases claims without a holder, until the table and all its claims are dropped.
+async fn clean_up(table: Weak<Inner>) {
     loop {
         sleep(CLEANUP_INTERVAL).await;
-        let Some(claims) = placement.upgrade() else { return };
+        let Some(claims) = table.upgrade() else { return };
         for (key, token) in claims.without_holder() {
             // After an error the next round tries again.
             if release(&claims.caches, claims.cache, &key, token).await.is_err() {

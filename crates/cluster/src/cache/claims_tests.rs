@@ -4,20 +4,16 @@
 
 use super::claims::CLEANUP_INTERVAL;
 use super::lock::Lock;
+use super::tables::ROOMS;
 use super::value::bytes;
-use super::{CacheDescription, Caches, Claim, ClearError, Definition, Placed, Placement, Search};
+use super::{Claim, Claims, ClearError, ClusteredCache, Definition, Placed, Search};
 use crate::NodeId;
-use crate::state::CacheId;
 
-const ROOMS: CacheId = CacheId(9);
-
-fn rooms(caches: &Caches) -> Placement<String> {
-    Placement::new(caches, ROOMS, "rooms", |key, value| {
-        CacheDescription::decoded(key, value, |room: String, ()| (room, String::new()))
-    })
+fn rooms(caches: &ClusteredCache) -> Claims<String> {
+    caches.claims(ROOMS)
 }
 
-async fn claim(rooms: &Placement<String>, room: &str) -> Option<Claim> {
+async fn claim(rooms: &Claims<String>, room: &str) -> Option<Claim> {
     match rooms.claim(&room.to_owned()).await.unwrap() {
         Placed::Here(claim) => Some(claim),
         Placed::AlreadyHere => None,
@@ -27,7 +23,7 @@ async fn claim(rooms: &Placement<String>, room: &str) -> Option<Claim> {
 
 #[tokio::test]
 async fn a_key_has_one_claim_until_it_is_released_or_dropped() {
-    let caches = Caches::new();
+    let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let hall = "hall".to_owned();
     assert_eq!(rooms.owner(&hall), None);
@@ -52,12 +48,17 @@ async fn a_key_has_one_claim_until_it_is_released_or_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_claim_without_a_holder_is_released() {
-    let caches = Caches::new();
+    let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let held = claim(&rooms, "hall").await.unwrap();
     // The cluster has decided too late, so that nobody got the claim.
     let garden = "garden".to_owned();
-    let late = Lock::take(&caches, Definition::locks(ROOMS), bytes(&garden), CLEANUP_INTERVAL * 10);
+    let late = Lock::take(
+        &caches,
+        Definition::locks(ROOMS.id),
+        bytes(&garden),
+        CLEANUP_INTERVAL * 10,
+    );
     std::mem::forget(late.await.unwrap().unwrap());
     assert_eq!(rooms.owner(&garden), Some(NodeId(0)));
     tokio::time::sleep(CLEANUP_INTERVAL * 2).await;
@@ -67,7 +68,7 @@ async fn a_claim_without_a_holder_is_released() {
 
 #[tokio::test]
 async fn the_console_lists_claims_and_cannot_remove_them() {
-    let caches = Caches::new();
+    let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let held = claim(&rooms, "hall").await.unwrap();
     let found = caches

@@ -6,25 +6,22 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use text::StaticText;
 
+use super::tables::{Table, TableKind};
 use crate::clock;
 use crate::state::{Bound, CacheId, Size};
 
-/// Definition of a cache.
+/// Definition of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct Definition {
-    /// Number of the cache, fixed in the code that owns it, below [`LOCKS`](Self::LOCKS).
-    pub id: CacheId,
-    /// Name for the console.
-    pub name: &'static str,
-    /// Owner of the entries.
-    pub owner: EntryOwner,
+    /// ID, name and kind.
+    pub table: Table,
     /// Limits for its size.
     pub bound: Bound,
     /// Description for the console.
     pub description: CacheDescription,
 }
 
-/// Description of a cache for the console.
+/// Description of a table for the console.
 #[derive(Debug, Clone, Copy)]
 pub struct CacheDescription {
     /// Lifetime of the entries, as text.
@@ -33,15 +30,6 @@ pub struct CacheDescription {
     pub kept: Option<StaticText>,
     /// Converts a key and its value to text. The text leaves out secrets, such as tokens.
     pub describe: fn(key: &[u8], value: &[u8]) -> (String, String),
-}
-
-/// Owner of the entries of a cache.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EntryOwner {
-    /// The node that wrote the entry. The entry is removed when that node dies.
-    Node,
-    /// No owner. The entries survive every node, and the oldest make room for new ones.
-    Shared,
 }
 
 /// Time to live of an entry.
@@ -55,11 +43,13 @@ pub enum Ttl {
     Until(i64),
 }
 
-/// Statistics of a cache.
+/// Statistics of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct Info {
     /// Name.
     pub name: &'static str,
+    /// Kind of table.
+    pub kind: TableKind,
     /// Current size.
     pub size: Size,
     /// Size limits.
@@ -99,7 +89,7 @@ impl CacheDescription {
     }
 }
 
-/// Lookup counters of a cache on this node.
+/// Lookup counters of a table on this node.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     hits: AtomicU64,
@@ -108,7 +98,7 @@ pub(super) struct Counters {
 
 impl Definition {
     /// First number of the caches that hold locks.
-    pub const LOCKS: u8 = 0x80;
+    pub(super) const LOCKS: u8 = 0x80;
 
     /// Id of the cache that holds a cache's locks.
     pub(super) fn locks(id: CacheId) -> CacheId {

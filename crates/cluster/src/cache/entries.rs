@@ -1,4 +1,4 @@
-//! Cache handle: reading and writing entries.
+//! Key-value tables whose entries the cache keeps when clustering is switched on or off.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -8,15 +8,16 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::definition::{Counters, Definition, EntryOwner, Ttl};
-use super::registry::{Caches, random_id};
+use super::definition::{Counters, Definition, Ttl};
+use super::registry::{ClusteredCache, random_id};
+use super::tables::TableKind;
 use super::value::{CachedValue, WriteResult, bytes, is_alive};
 use crate::state::{Command, Entry, Expect, Outcome, Put, Remove};
 use crate::{NodeId, ProposeError};
 
-/// Handle to a cache. Clones refer to the same cache.
-pub struct Cache<K, V> {
-    pub(super) caches: Caches,
+/// Handle to a key-value table. Clones refer to the same table.
+pub struct Entries<K, V> {
+    pub(super) caches: ClusteredCache,
     pub(super) definition: Definition,
     counters: Arc<Counters>,
     types: PhantomData<fn(K) -> V>,
@@ -25,12 +26,12 @@ pub struct Cache<K, V> {
 /// Limit for retries of a change when another write came first. Each of those writes succeeded.
 const MAX_TRIES: usize = 64;
 
-impl<K, V> Cache<K, V>
+impl<K, V> Entries<K, V>
 where
     K: Serialize + DeserializeOwned,
     V: Serialize + DeserializeOwned,
 {
-    pub(super) fn new(caches: Caches, definition: Definition, counters: Arc<Counters>) -> Self {
+    pub(super) fn new(caches: ClusteredCache, definition: Definition, counters: Arc<Counters>) -> Self {
         Self {
             caches,
             definition,
@@ -55,7 +56,7 @@ where
     #[must_use]
     pub fn entries(&self) -> Vec<(K, CachedValue<V>)> {
         let seen = self.caches.inner.backend.read(|machine, me| {
-            let entries = machine.entries(self.definition.id);
+            let entries = machine.entries(self.definition.table.id);
             let entries = entries.map(|entry| (entry.key, entry.to_entry()));
             let entries = entries.filter(|(_, entry)| is_alive(entry.expires_at_micros));
             let entries =
@@ -71,7 +72,7 @@ where
     /// If the cluster did not decide in time. The write may still happen.
     pub async fn put(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
         let (key, value, until) = (bytes(key), bytes(value), ttl.until());
-        if self.definition.owner == EntryOwner::Shared {
+        if self.definition.table.kind == TableKind::Shared {
             return self.write(&key, &value, until, random_id(), Expect::Anything).await;
         }
         let own = self.caches.inner.own_stamp;
@@ -151,7 +152,7 @@ where
     ) -> Result<WriteResult<V>, ProposeError> {
         let remove = |_: NodeId| {
             Command::Remove(Remove {
-                cache: self.definition.id,
+                cache: self.definition.table.id,
                 key: key.clone(),
                 owner,
                 stamp,
@@ -173,10 +174,10 @@ where
         let seq = WRITTEN.fetch_add(1, Ordering::Relaxed);
         let put = |me: NodeId| {
             Command::Put(Put {
-                cache: self.definition.id,
+                cache: self.definition.table.id,
                 key: key.clone(),
                 entry: Entry {
-                    owner: (self.definition.owner == EntryOwner::Node).then_some(me),
+                    owner: (self.definition.table.kind == TableKind::Directory).then_some(me),
                     stamp,
                     seq,
                     expires_at_micros: until,
@@ -207,14 +208,14 @@ where
 
     fn find(&self, key: &[u8]) -> Option<(Entry, NodeId)> {
         let backend = &self.caches.inner.backend;
-        backend.read(|machine, me| Some((machine.get(self.definition.id, key)?.to_entry(), me)))
+        backend.read(|machine, me| Some((machine.get(self.definition.table.id, key)?.to_entry(), me)))
     }
 
     fn cached(&self, entry: &Entry, me: NodeId) -> Option<CachedValue<V>> {
         let value = postcard::from_bytes(&entry.value).inspect_err(|error| {
             tracing::warn!(
                 target: "cluster",
-                cache = self.definition.name,
+                cache = self.definition.table.name,
                 %error,
                 "could not decode a cache entry; the usual cause is nodes of different versions",
             );
@@ -229,7 +230,7 @@ where
     }
 }
 
-impl<K, V> Clone for Cache<K, V> {
+impl<K, V> Clone for Entries<K, V> {
     fn clone(&self) -> Self {
         Self {
             caches: self.caches.clone(),

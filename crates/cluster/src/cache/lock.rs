@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 
 use super::definition::micros;
-use super::registry::{Caches, random_id};
+use super::registry::{ClusteredCache, random_id};
 use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};
 use crate::{NodeId, ProposeError, clock};
 
@@ -17,7 +17,7 @@ use crate::{NodeId, ProposeError, clock};
 /// not happen twice has to check the [`token`](Self::token): each holder's token is higher than all earlier ones.
 #[must_use = "a lock is released when it is dropped"]
 pub(super) struct Lock {
-    caches: Caches,
+    caches: ClusteredCache,
     cache: CacheId,
     key: Bytes,
     request: u64,
@@ -29,7 +29,7 @@ pub(super) struct Lock {
 impl Lock {
     /// Takes a lock in a cache that holds locks; `None` if another holder has it.
     pub(super) async fn take(
-        caches: &Caches,
+        caches: &ClusteredCache,
         cache: CacheId,
         key: Bytes,
         lease: Duration,
@@ -113,7 +113,12 @@ impl Drop for Lock {
 }
 
 /// Releases the lock with this token, if this node holds it.
-pub(super) async fn release(caches: &Caches, cache: CacheId, key: &Bytes, token: u64) -> Result<(), ProposeError> {
+pub(super) async fn release(
+    caches: &ClusteredCache,
+    cache: CacheId,
+    key: &Bytes,
+    token: u64,
+) -> Result<(), ProposeError> {
     let remove = |me: NodeId| {
         Command::Remove(Remove {
             cache,

@@ -61,8 +61,8 @@ async fn decide(membership: &Membership, command: Command) -> Option<Outcome> {
 fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &[Definition]) -> Vec<Command> {
     let (me, mut commands) = (membership.me(), Vec::new());
     for definition in caches {
-        if membership.with_state(|machine| machine.bound(definition.id)) != definition.bound {
-            commands.push(Command::Bound(definition.id, definition.bound));
+        if membership.with_state(|machine| machine.bound(definition.table.id)) != definition.bound {
+            commands.push(Command::Bound(definition.table.id, definition.bound));
         }
         let puts = puts(unpublished, membership, me, definition);
         commands.extend(puts.into_iter().map(|put| {
@@ -76,16 +76,16 @@ fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &
 }
 
 fn puts(unpublished: &UnpublishedEntries, membership: &Membership, me: NodeId, definition: &Definition) -> Vec<Put> {
-    let mut puts: Vec<Put> = own(&unpublished.machine, STANDALONE, definition.id, me).collect();
+    let mut puts: Vec<Put> = own(&unpublished.machine, STANDALONE, definition.table.id, me).collect();
     puts.extend(own(
         &unpublished.machine,
         STANDALONE,
-        Definition::locks(definition.id),
+        Definition::locks(definition.table.id),
         me,
     ));
     // The group that this node was cut off from has continued. Shared entries that it has removed must not come back.
     if unpublished.left_group != Some(membership.group()) {
-        puts.extend(shared(&unpublished.machine, definition.id));
+        puts.extend(shared(&unpublished.machine, definition.table.id));
     }
     puts
 }

@@ -1,6 +1,7 @@
-//! List of all caches of a process.
+//! The entry point of the clustered cache, and the tables that this process has opened.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -10,13 +11,14 @@ use serde::de::DeserializeOwned;
 use super::backend::CacheBackend;
 use super::definition::{CacheDescription, Counters, Definition, Info};
 use super::period::Period;
-use super::{Cache, publish};
+use super::tables::{Table, TableKind};
+use super::{Claims, Directory, Entries, publish};
 use crate::state::{CacheId, Command};
 use crate::{Fence, Membership, clock};
 
-/// All caches of one process. Clones refer to the same caches.
+/// This node's replica of the clustered cache. Clones share it.
 #[derive(Clone)]
-pub struct Caches {
+pub struct ClusteredCache {
     pub(super) inner: Arc<Inner>,
 }
 
@@ -32,20 +34,21 @@ pub(super) struct Inner {
 #[derive(Clone)]
 pub(super) struct RegisteredCache {
     pub(super) name: &'static str,
+    kind: TableKind,
     pub(super) description: CacheDescription,
-    /// `None` if the entries are written by other code.
+    /// `None` for a [`Directory`], whose user republishes the entries.
     definition: Option<Definition>,
     lookups: Arc<dyn Fn() -> (u64, u64) + Send + Sync>,
 }
 
-impl Default for Caches {
+impl Default for ClusteredCache {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Caches {
-    /// Creates the caches of a standalone process, until a [`Cluster`](crate::Cluster) is started with them.
+impl ClusteredCache {
+    /// Creates the cache of a standalone process, until a [`Cluster`](crate::Cluster) is started with it.
     #[must_use]
     pub fn new() -> Self {
         let inner = Inner {
@@ -57,26 +60,22 @@ impl Caches {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Creates a cache.
+    /// Opens a key-value table.
     ///
     /// # Panics
-    /// If another cache has the same number or name. Both are fixed in the code that owns the cache.
+    /// If the table holds claims, or its ID or name is in use.
     #[must_use]
-    pub fn cache<K, V>(&self, definition: Definition) -> Cache<K, V>
+    pub fn entries<K, V>(&self, definition: Definition) -> Entries<K, V>
     where
         K: Serialize + DeserializeOwned,
         V: Serialize + DeserializeOwned,
     {
-        assert!(
-            definition.id.0 < Definition::LOCKS,
-            "the number of cache {} is reserved for locks",
-            definition.name
-        );
+        let table = definition.table;
+        assert_ne!(table.kind, TableKind::Claims, "{}", table.name);
         let counters = Arc::<Counters>::default();
         let read = Arc::clone(&counters);
-        let (id, name) = (definition.id, definition.name);
-        self.register(id, name, definition.description, Some(definition), move || read.read());
-        let bound = Command::Bound(definition.id, definition.bound);
+        self.register(table, definition.description, Some(definition), move || read.read());
+        let bound = Command::Bound(table.id, definition.bound);
         match self.inner.backend.membership() {
             None => self.inner.backend.apply_local(bound),
             Some(membership) => {
@@ -87,53 +86,70 @@ impl Caches {
                 });
             }
         }
-        Cache::new(self.clone(), definition, counters)
+        Entries::new(self.clone(), definition, counters)
     }
 
-    /// Lists a cache whose entries are written and read by other code, with commands. `lookups` returns its hits and
-    /// misses.
+    /// Opens a directory. Its user keeps an index of its own, whose hits and misses `lookups` returns.
     ///
     /// # Panics
-    /// Like [`Caches::cache`].
-    pub fn observe(
+    /// If the table is of another kind, or its ID or name is in use.
+    pub fn directory<V>(
         &self,
-        id: CacheId,
-        name: &'static str,
+        table: Table,
         description: CacheDescription,
         lookups: impl Fn() -> (u64, u64) + Send + Sync + 'static,
-    ) {
-        self.register(id, name, description, None, lookups);
+    ) -> Directory<V> {
+        assert_eq!(table.kind, TableKind::Directory, "{}", table.name);
+        self.register(table, description, None, lookups);
+        Directory::new(table.id)
+    }
+
+    /// Opens a table of ownership claims.
+    ///
+    /// # Panics
+    /// If the table is of another kind, if its ID or name is in use, or outside of a tokio runtime.
+    #[must_use]
+    pub fn claims<K: Serialize + DeserializeOwned + Display>(&self, table: Table) -> Claims<K> {
+        assert_eq!(table.kind, TableKind::Claims, "{}", table.name);
+        Claims::new(self, table, |key, value| {
+            CacheDescription::decoded(key, value, |key: K, ()| (key.to_string(), String::new()))
+        })
     }
 
     pub(super) fn register(
         &self,
-        id: CacheId,
-        name: &'static str,
+        table: Table,
         description: CacheDescription,
         definition: Option<Definition>,
         lookups: impl Fn() -> (u64, u64) + Send + Sync + 'static,
     ) {
+        let Table { id, name, kind } = table;
+        let id = match kind {
+            TableKind::Claims => Definition::locks(id),
+            TableKind::Directory | TableKind::Shared => id,
+        };
         let mut registered = self.inner.registered.lock();
         assert!(
             registered.values().all(|other| other.name != name),
-            "there is already a cache with the name {name}"
+            "there is already a table with the name {name}"
         );
         let new = RegisteredCache {
             name,
+            kind,
             description,
             definition,
             lookups: Arc::new(lookups),
         };
-        // A cache and its locks share a number, and a placement is registered by its locks.
+        // Claims also occupy the plain ID of their table.
         let is_same = |other: &CacheId| other.0 | Definition::LOCKS == id.0 | Definition::LOCKS;
         assert!(
             !registered.keys().any(is_same),
-            "cache {name} has the number of another cache"
+            "table {name} has the ID of another table"
         );
         registered.insert(id, new);
     }
 
-    /// Returns the statistics of all caches, sorted by name.
+    /// Returns the statistics of all tables, sorted by name.
     #[must_use]
     pub fn info(&self) -> Vec<Info> {
         // Release our lock before taking the cluster's.
@@ -155,6 +171,7 @@ impl Caches {
         let (hits, misses) = (registered.lookups)();
         Info {
             name: registered.name,
+            kind: registered.kind,
             size,
             bound,
             description: registered.description,

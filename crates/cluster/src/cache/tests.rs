@@ -7,14 +7,15 @@ use std::time::Duration;
 use text::StaticText;
 
 use super::lock::Lock;
-use super::{Cache, CacheDescription, Caches, ClearError, Definition, EntryOwner, Search, Ttl, WriteResult};
+use super::{
+    CacheDescription, ClearError, ClusteredCache, Definition, Entries, Search, Table, TableKind, Ttl, WriteResult,
+    tables,
+};
 use crate::state::{Bound, CacheId};
 
-fn cache(caches: &Caches, owner: EntryOwner, most: Option<u64>) -> Cache<String, u32> {
-    caches.cache(Definition {
-        id: CacheId(9),
-        name: "words",
-        owner,
+fn cache(caches: &ClusteredCache, kind: TableKind, most: Option<u64>) -> Entries<String, u32> {
+    caches.entries(Definition {
+        table: Table::new(9, "words", kind),
         bound: Bound {
             entries: most,
             bytes: None,
@@ -31,7 +32,7 @@ fn cache(caches: &Caches, owner: EntryOwner, most: Option<u64>) -> Cache<String,
     })
 }
 
-async fn take_lock(caches: &Caches, lease: Duration) -> Option<Lock> {
+async fn take_lock(caches: &ClusteredCache, lease: Duration) -> Option<Lock> {
     let locks = Definition::locks(CacheId(9));
     Lock::take(caches, locks, "a".into(), lease).await.unwrap()
 }
@@ -42,15 +43,15 @@ fn key(text: &str) -> String {
 
 #[tokio::test]
 async fn a_written_value_is_read() {
-    for owner in [EntryOwner::Node, EntryOwner::Shared] {
-        let words = cache(&Caches::new(), owner, None);
+    for kind in [TableKind::Directory, TableKind::Shared] {
+        let words = cache(&ClusteredCache::new(), kind, None);
         let a = key("a");
         assert_eq!(words.get(&a), None);
         for value in [1, 2, 3] {
             assert_eq!(words.put(&a, &value, Ttl::ForEver).await, Ok(WriteResult::Done));
             assert_eq!(words.get(&a), Some(value));
         }
-        assert_eq!(words.entries()[0].1.is_mine, owner == EntryOwner::Node);
+        assert_eq!(words.entries()[0].1.is_mine, kind == TableKind::Directory);
         let set = words.update(&a, |_| Some((5, Ttl::ForEver))).await;
         assert_eq!(set, Ok(WriteResult::Done));
         // The value that was set has another stamp. `put` replaces it anyway.
@@ -70,8 +71,8 @@ async fn a_written_value_is_read() {
 
 #[tokio::test]
 async fn entries_and_locks_expire() {
-    let caches = Caches::new();
-    let words = cache(&caches, EntryOwner::Shared, None);
+    let caches = ClusteredCache::new();
+    let words = cache(&caches, TableKind::Shared, None);
     let (a, short) = (key("a"), Duration::from_millis(30));
     words.put(&a, &1, Ttl::For(short)).await.unwrap();
     let lock = take_lock(&caches, short).await.unwrap();
@@ -98,7 +99,7 @@ async fn entries_and_locks_expire() {
 
 #[tokio::test]
 async fn a_dropped_lock_is_released() {
-    let caches = Caches::new();
+    let caches = ClusteredCache::new();
     let lock = take_lock(&caches, Duration::from_secs(60)).await.unwrap();
     assert!(lock.is_held());
     drop(lock);
@@ -108,9 +109,9 @@ async fn a_dropped_lock_is_released() {
 
 #[tokio::test]
 async fn caches_are_listed_with_their_statistics() {
-    let caches = Caches::new();
-    let words = cache(&caches, EntryOwner::Shared, Some(2));
-    caches.observe(CacheId(1), "sessions", CacheDescription::UNKNOWN, || (1, 0));
+    let caches = ClusteredCache::new();
+    let words = cache(&caches, TableKind::Shared, Some(2));
+    caches.directory::<()>(tables::SESSIONS, CacheDescription::UNKNOWN, || (1, 0));
     for word in ["one", "two", "three"] {
         words.put(&key(word), &1, Ttl::ForEver).await.unwrap();
     }
@@ -124,8 +125,8 @@ async fn caches_are_listed_with_their_statistics() {
 
 #[tokio::test]
 async fn entries_are_searched_as_text_page_by_page() {
-    let caches = Caches::new();
-    let words = cache(&caches, EntryOwner::Shared, None);
+    let caches = ClusteredCache::new();
+    let words = cache(&caches, TableKind::Shared, None);
     for (number, word) in ["one", "two", "three", "four"].into_iter().enumerate() {
         let number = u32::try_from(number).unwrap();
         words.put(&key(word), &number, Ttl::ForEver).await.unwrap();
@@ -152,9 +153,9 @@ async fn entries_are_searched_as_text_page_by_page() {
 
 #[tokio::test]
 async fn a_cache_is_cleared_unless_that_would_do_harm() {
-    let caches = Caches::new();
-    let words = cache(&caches, EntryOwner::Shared, None);
-    caches.observe(CacheId(1), "sessions", CacheDescription::UNKNOWN, || (0, 0));
+    let caches = ClusteredCache::new();
+    let words = cache(&caches, TableKind::Shared, None);
+    caches.directory::<()>(tables::SESSIONS, CacheDescription::UNKNOWN, || (0, 0));
     for word in ["one", "two"] {
         words.put(&key(word), &1, Ttl::ForEver).await.unwrap();
     }

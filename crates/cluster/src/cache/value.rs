@@ -10,7 +10,7 @@ use crate::{NodeId, clock};
 pub struct CachedValue<V> {
     /// The value.
     pub value: V,
-    /// Changes with every write, except when a node repeats [`Cache::put`](super::Cache::put) for its own key.
+    /// Changes with every write, except when a node repeats [`Entries::put`](super::Entries::put) for its own key.
     pub stamp: u64,
     /// Owner; `None` for a shared entry. A standalone server has the id 0.
     pub owner: Option<NodeId>,

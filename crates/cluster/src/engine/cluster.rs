@@ -16,7 +16,7 @@ use super::handler::ClusterServices;
 use super::heartbeat::{Registered, keep_registered};
 use super::input::{INBOX, Input};
 use super::membership::Membership;
-use crate::cache::Caches;
+use crate::cache::ClusteredCache;
 use crate::calls::{Endpoint, Targets};
 use crate::events::{Event, Events, ListenerResult};
 use crate::link::{IdentityError, LinkSettings, PROTOCOL, ProcessKey, RefusedServer, ServerKeys};
@@ -109,7 +109,7 @@ pub struct Cluster {
     status: watch::Receiver<ClusterStatus>,
     settings: watch::Receiver<Settings>,
     events: Arc<Events>,
-    caches: Caches,
+    caches: ClusteredCache,
     endpoint: Endpoint,
     runtime: Mutex<Option<Runtime>>,
 }

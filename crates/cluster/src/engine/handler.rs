@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 
 use super::{Fence, Membership};
 use crate::NodeId;
-use crate::cache::Caches;
+use crate::cache::ClusteredCache;
 use crate::state::{Change, Machine};
 
 /// Services that the rest of the server provides. The caches are always updated before the callbacks are called.
@@ -25,8 +25,8 @@ use crate::state::{Change, Machine};
 pub struct ClusterServices {
     /// Callbacks.
     pub handler: Arc<dyn ClusterHandler>,
-    /// Caches.
-    pub caches: Caches,
+    /// The clustered cache.
+    pub caches: ClusteredCache,
     /// Handlers for requests from other nodes.
     pub rpc: rpc::Handlers,
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cluster::{Caches, state::CacheId};
+use cluster::ClusteredCache;
 use component::{LiveSettings, Server, Settings};
 use protocol::{
     Condition, Stanza, StanzaError, StreamCondition, StreamError, ns,
@@ -60,8 +60,7 @@ impl TestServer {
         let server = Server::new(
             &harness.router,
             harness.authenticator.clone(),
-            &Caches::new(),
-            CacheId(1),
+            &ClusteredCache::new(),
             settings.clone(),
         );
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());

@@ -1,15 +1,15 @@
-//! Format of a session in the cluster's session table. Full JID, node and generation are in the entry's key, owner and
-//! stamp; the other fields are in its value.
+//! Format of a session in the session directory.
 
 use bytes::Bytes;
-use cluster::{NodeId, state::Entry};
+use cluster::{CacheDescription, DirectoryEntry, NodeId};
 use protocol::Jid;
 use router::SessionEntry;
 use serde::{Deserialize, Serialize};
+use text::StaticText;
 
-/// Value of an entry. It is stored in Raft logs, so another format needs another cache ID.
+/// The fields of a session other than its full JID, node and generation.
 #[derive(Serialize, Deserialize)]
-struct EntryValue {
+pub(super) struct EntryValue {
     account: i64,
     priority: Option<i8>,
     has_been_available: bool,
@@ -28,8 +28,8 @@ pub(super) fn jid(key: &[u8]) -> Option<Jid> {
     std::str::from_utf8(key).ok()?.parse().ok()
 }
 
-/// Creates an entry. `seq` orders the versions of one entry; the highest wins.
-pub(super) fn write(session: &SessionEntry, seq: u64) -> Entry {
+/// Creates the entry of a session.
+pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
     let fields = EntryValue {
         account: session.account,
         priority: session.priority,
@@ -38,26 +38,21 @@ pub(super) fn write(session: &SessionEntry, seq: u64) -> Entry {
         has_carbons: session.has_carbons,
         bound_at_micros: session.bound_at_micros,
     };
-    Entry {
-        owner: Some(NodeId(session.node)),
-        stamp: session.generation,
-        seq,
-        expires_at_micros: None,
-        value: postcard::to_allocvec(&fields)
-            .expect("plain data has a form in bytes")
-            .into(),
+    DirectoryEntry {
+        key: key(&session.jid),
+        node: NodeId(session.node),
+        generation: session.generation,
+        value: fields,
     }
 }
 
 /// Reads a session from its entry.
-pub(super) fn read(key: &[u8], owner: Option<NodeId>, stamp: u64, value: &[u8]) -> Option<SessionEntry> {
-    let fields: Result<EntryValue, _> = postcard::from_bytes(value);
-    let fields = fields.inspect_err(|error| tracing::warn!(target: "cluster", %error, "cannot read a session entry: the nodes may run different versions"));
-    let (jid, node, fields) = (jid(key)?, owner?, fields.ok()?);
+pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
+    let fields = &entry.value;
     Some(SessionEntry {
-        jid,
-        node: node.0,
-        generation: stamp,
+        jid: jid(&entry.key)?,
+        node: entry.node.0,
+        generation: entry.generation,
         account: fields.account,
         priority: fields.priority,
         has_been_available: fields.has_been_available,
@@ -65,6 +60,39 @@ pub(super) fn read(key: &[u8], owner: Option<NodeId>, stamp: u64, value: &[u8]) 
         has_carbons: fields.has_carbons,
         bound_at_micros: fields.bound_at_micros,
     })
+}
+
+/// Description of the session directory for administrators.
+pub(super) const DESCRIPTION: CacheDescription = CacheDescription {
+    lifetime: StaticText("as long as the session"),
+    kept: Some(StaticText(
+        "its entries are the sessions themselves; close a session to remove its entry",
+    )),
+    describe,
+};
+
+fn describe(key: &[u8], value: &[u8]) -> (String, String) {
+    match (jid(key), postcard::from_bytes::<EntryValue>(value)) {
+        (Some(jid), Ok(value)) => (jid.to_string(), session_text(&value)),
+        _ => (CacheDescription::UNKNOWN.describe)(key, value),
+    }
+}
+
+fn session_text(entry: &EntryValue) -> String {
+    let presence = match entry.priority {
+        Some(priority) => format!("available, priority {priority}"),
+        None => "not available".to_owned(),
+    };
+    let roster = if entry.is_interested {
+        ", gets roster pushes"
+    } else {
+        ""
+    };
+    let account = match entry.account {
+        0 => "a guest".to_owned(),
+        number => format!("account {number}"),
+    };
+    format!("{presence}{roster}; {account}")
 }
 
 #[cfg(test)]
@@ -87,10 +115,8 @@ mod tests {
                 has_carbons: true,
                 bound_at_micros: 1_790_000_000_000_000,
             };
-            let entry = write(&session, 1);
-            let seen = read(&key(&session.jid), entry.owner, entry.stamp, &entry.value);
-            assert_eq!(seen, Some(session));
+            assert_eq!(read(&write(&session)), Some(session));
         }
-        assert_eq!(read(b"romeo@example.org/orchard", Some(NodeId(3)), 77, b""), None);
+        assert_eq!(describe(b"romeo@example.org/orchard", b"").1, "a value of 0 bytes");
     }
 }

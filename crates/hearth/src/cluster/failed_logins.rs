@@ -4,14 +4,14 @@
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use auth::{Authenticator, CountedLogin, LoginKind, LoginSource, SharedFailures, SourceFailures};
-use cluster::{Cache, CacheDescription, CachedValue, Caches, Definition, EntryOwner, ProposeError, Ttl, state::Bound};
+use cluster::{
+    CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
+};
 use futures_util::future::join_all;
 use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{StaticText, counted};
 use tokio::sync::mpsc;
-
-use super::FAILED_LOGINS;
 
 /// Maximum number of addresses, the same as on a standalone server.
 const ENTRIES_MAX: u64 = 16_384;
@@ -20,7 +20,7 @@ const QUEUE_MAX: usize = 4_096;
 /// Maximum number of logins written in one batch. Those from the same address are combined.
 const BATCH_MAX: usize = 512;
 
-type FailureCache = Cache<LoginSource, SourceFailures>;
+type FailureCache = Entries<LoginSource, SourceFailures>;
 
 /// Failed logins of all servers, as this one knows them.
 struct SharedCounter {
@@ -44,12 +44,9 @@ rpc::requests! {
 }
 
 impl FailedLogins {
-    /// Name of the clustered cache.
-    pub(super) const CACHE: &'static str = "failed logins by address";
-
-    /// From now on, counts failed logins in a clustered cache.
-    pub(crate) fn share(caches: &Caches, authenticator: &Authenticator) -> Self {
-        let shared: FailureCache = caches.cache(definition());
+    /// From now on, counts failed logins in the clustered cache.
+    pub(crate) fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
+        let shared: FailureCache = caches.entries(definition());
         let (logins, receiver) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(write_batches(shared.clone(), receiver));
         authenticator.share_failures(Arc::new(SharedCounter {
@@ -82,9 +79,7 @@ impl FailedLogins {
 
 fn definition() -> Definition {
     Definition {
-        id: FAILED_LOGINS,
-        name: FailedLogins::CACHE,
-        owner: EntryOwner::Shared,
+        table: tables::FAILED_LOGINS,
         bound: Bound {
             entries: Some(ENTRIES_MAX),
             bytes: None,

@@ -1,31 +1,24 @@
 //! Handler for cluster events: passes them to the router, and tells users about sessions lost with a node.
 
-use std::{
-    collections::HashSet,
-    future::Future,
-    panic::AssertUnwindSafe,
-    pin::Pin,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{collections::HashSet, future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use cluster::{
-    CacheDescription, ClusterHandler, Fence, Membership, NodeId,
+    Claims, ClusterHandler, Directory, DirectoryChange, Fence, Membership, NodeId,
     state::{Change, Machine},
+    tables,
 };
 use futures_util::FutureExt as _;
 use protocol::Jid;
 use router::{Router, SessionEntry, Standalone};
-use text::StaticText;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
 };
 
 use super::{
-    SESSIONS, WRITERS, entry,
+    entry::{self, EntryValue},
     peers::{ClusterPeers, FenceGate},
 };
 
@@ -36,40 +29,10 @@ pub(crate) struct ClusterHost {
     router: Arc<Router>,
     settings: watch::Receiver<cluster::Settings>,
     runtime: Handle,
-    next_seq: Arc<AtomicU64>,
+    pub(super) sessions: Arc<Directory<EntryValue>>,
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     current: ArcSwapOption<Membership>,
-    writers: Arc<cluster::Placement<String>>,
-}
-
-/// Description of the session table for administrators.
-pub(super) const SESSIONS_DESCRIPTION: CacheDescription = CacheDescription {
-    lifetime: StaticText("as long as the session"),
-    kept: Some(StaticText(
-        "its entries are the sessions themselves; close a session to remove its entry",
-    )),
-    // The page shows the owner separately, so any node ID will do here.
-    describe: |key, value| match entry::read(key, Some(NodeId(0)), 0, value) {
-        Some(session) => (session.jid.to_string(), session_text(&session)),
-        None => (CacheDescription::UNKNOWN.describe)(key, value),
-    },
-};
-
-fn session_text(entry: &SessionEntry) -> String {
-    let presence = match entry.priority {
-        Some(priority) => format!("available, priority {priority}"),
-        None => "not available".to_owned(),
-    };
-    let roster = if entry.is_interested {
-        ", gets roster pushes"
-    } else {
-        ""
-    };
-    let account = match entry.account {
-        0 => "a guest".to_owned(),
-        number => format!("account {number}"),
-    };
-    format!("{presence}{roster}; {account}")
+    writers: Arc<Claims<String>>,
 }
 
 /// Losses that users are told about. Handling them may wait for the database, so they are queued and handled one after
@@ -85,10 +48,15 @@ impl ClusterHost {
     /// Creates the handler. Must be called within the tokio runtime.
     pub(crate) fn new(
         router: &Arc<Router>,
-        caches: &cluster::Caches,
+        caches: &cluster::ClusteredCache,
         settings: watch::Receiver<cluster::Settings>,
     ) -> Arc<Self> {
-        let domain = |key: &[u8], _: &[u8]| (postcard::from_bytes(key).unwrap_or_default(), String::new());
+        let weak_router = Arc::downgrade(router);
+        let lookups = move || {
+            weak_router
+                .upgrade()
+                .map_or((0, 0), |router| router.session_table().remote_lookups())
+        };
         let (losses, lost) = mpsc::unbounded_channel();
         let runtime = Handle::current();
         runtime.spawn(handle_losses(Arc::clone(router), lost));
@@ -96,10 +64,10 @@ impl ClusterHost {
             router: Arc::clone(router),
             settings,
             runtime,
-            next_seq: Arc::default(),
+            sessions: Arc::new(caches.directory(tables::SESSIONS, entry::DESCRIPTION, lookups)),
             losses,
             current: ArcSwapOption::empty(),
-            writers: Arc::new(cluster::Placement::new(caches, WRITERS, "pubsub", domain)),
+            writers: Arc::new(caches.claims(tables::PUBSUB)),
         })
     }
 
@@ -111,8 +79,7 @@ impl ClusterHost {
     fn to_peers(&self, membership: &Arc<Membership>) -> ClusterPeers {
         ClusterPeers {
             membership: Arc::clone(membership),
-            next_seq: Arc::clone(&self.next_seq),
-            updates: Arc::default(),
+            sessions: Arc::new(self.sessions.writer(membership)),
             writers: Arc::clone(&self.writers),
             runtime: self.runtime.clone(),
         }
@@ -127,8 +94,8 @@ impl ClusterHost {
     fn replace_remote_sessions(&self, machine: &Machine) {
         let _here = self.runtime.enter();
         let mut current = HashSet::new();
-        for entry in machine.entries(SESSIONS) {
-            if let Some(entry) = entry::read(entry.key, entry.owner, entry.stamp, entry.value) {
+        for entry in self.sessions.entries(machine) {
+            if let Some(entry) = entry::read(&entry) {
                 current.insert((entry.node, entry.generation));
                 self.router.on_remote_session(entry);
             }
@@ -141,20 +108,21 @@ impl ClusterHost {
 
     fn apply_change(&self, machine: &Machine, change: &Change) {
         let _here = self.runtime.enter();
-        match change {
-            Change::Put(cache, key, entry) if *cache == SESSIONS => {
-                if let Some(entry) = entry::read(key, entry.owner, entry.stamp, &entry.value) {
-                    self.router.on_remote_session(entry);
+        match self.sessions.change(change) {
+            Some(DirectoryChange::Put(entry)) => {
+                if let Some(session) = entry::read(&entry) {
+                    self.router.on_remote_session(session);
                 }
             }
-            Change::Removed(cache, key, entry) if *cache == SESSIONS => {
-                if let (Some(full), Some(owner)) = (entry::jid(key), entry.owner) {
-                    self.router.on_remote_session_ended(&full, owner.0, entry.stamp);
+            Some(DirectoryChange::Removed(entry)) => {
+                if let Some(full) = entry::jid(&entry.key) {
+                    self.router
+                        .on_remote_session_ended(&full, entry.node.0, entry.generation);
                 }
             }
-            Change::Reset => self.replace_remote_sessions(machine),
-            // `gone` handles failed nodes, because it has their undelivered messages.
-            Change::Up(_) | Change::Down(_) | Change::Put(..) | Change::Removed(..) => {}
+            Some(DirectoryChange::Reset) => self.replace_remote_sessions(machine),
+            // `on_node_lost` handles failed nodes, because it has their undelivered messages.
+            None => {}
         }
     }
 }
@@ -171,12 +139,12 @@ async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<No
 }
 
 /// Session entries of this node without a session. They remain when a session ends while the cluster cannot be updated.
-fn stale_entries(router: &Router, membership: &Membership) -> Vec<(Jid, u64)> {
-    let own_node = Some(membership.me());
+fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: &Membership) -> Vec<(Jid, u64)> {
+    let own_node = membership.me();
     let own: Vec<(Jid, u64)> = membership.with_state(|machine| {
-        let entries = machine.entries(SESSIONS).filter(|entry| entry.owner == own_node);
+        let entries = sessions.entries(machine).filter(|entry| entry.node == own_node);
         entries
-            .filter_map(|entry| Some((entry::jid(entry.key)?, entry.stamp)))
+            .filter_map(|entry| Some((entry::jid(&entry.key)?, entry.generation)))
             .collect()
     });
     let exists = |full: &Jid, generation: u64| {
@@ -225,12 +193,13 @@ impl ClusterHandler for ClusterHost {
         let grace = Duration::from_secs(u64::from(self.settings.borrow().fence_grace_secs));
         let (router, current) = (Arc::clone(&self.router), self.membership());
         let peers = current.as_ref().map(|membership| self.to_peers(membership));
+        let sessions = Arc::clone(&self.sessions);
         self.runtime.spawn(async move {
             router.membership().on_fenced(&router, grace).await;
             let Some(peers) = peers else { return };
             peers.membership.fence().opened().await;
-            for (full, generation) in stale_entries(&router, &peers.membership) {
-                peers.clone().remove(full, generation).await;
+            for (full, generation) in stale_entries(&router, &sessions, &peers.membership) {
+                peers.sessions.remove(entry::key(&full), generation).await;
             }
         });
     }

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use cluster::{Caches, Cluster, MemberStatus, NodeId, Targets};
+use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
@@ -17,7 +17,6 @@ use storage::NodeStatus;
 use text::{Text, Translatable};
 
 use super::{
-    SESSIONS,
     drain::Drain,
     failed_logins::{FailedLogins, ForgetFailures},
     host::ClusterHost,
@@ -39,7 +38,7 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct LocalCluster {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) host: Arc<ClusterHost>,
-    pub(crate) caches: Caches,
+    pub(crate) caches: ClusteredCache,
     pub(crate) failed_logins: FailedLogins,
     pub(crate) waits: Arc<Waits>,
 }
@@ -49,7 +48,7 @@ impl LocalCluster {
     fn sessions(&self, node: NodeId) -> u64 {
         let membership = self.host.membership();
         membership.map_or(0, |membership| {
-            membership.with_state(|machine| machine.owned_by(SESSIONS, node))
+            membership.with_state(|machine| self.host.sessions.count(machine, node))
         })
     }
 }
@@ -125,7 +124,7 @@ impl ClusterLive for LocalCluster {
     fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
         Box::pin(async move {
             let cleared = self.caches.clear(&cache).await.map_err(|error| error.text())?;
-            if cache == FailedLogins::CACHE {
+            if cache == tables::FAILED_LOGINS.name {
                 // Each node also has its own counts.
                 for (_, forgotten) in self.ask(None, &ForgetFailures(None), TIMEOUT).await {
                     forgotten?;

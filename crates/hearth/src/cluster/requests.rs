@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use certificates::{CertificateManager, LocalCertificates as _};
-use cluster::{Caches, FoundEntries, Search};
+use cluster::{ClusteredCache, FoundEntries, Search};
 use jobs::Runner;
 use logs::Logs;
 use ops::{
@@ -111,7 +111,7 @@ fn stopping() -> Text {
 pub(super) fn register(
     handlers: &Handlers,
     router: &Arc<Router>,
-    caches: &Caches,
+    caches: &ClusteredCache,
     node_metrics: &Arc<NodeMetrics>,
     logs: &Arc<Logs>,
 ) {
@@ -165,7 +165,7 @@ pub(super) fn register(
 }
 
 /// Statistics of this server's caches.
-pub(super) fn cache_infos(caches: &Caches) -> Vec<CacheInfo> {
+pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
     let infos = caches.info().into_iter();
     infos
         .map(|info| CacheInfo {
@@ -183,7 +183,7 @@ pub(super) fn cache_infos(caches: &Caches) -> Vec<CacheInfo> {
         .collect()
 }
 
-fn entries(caches: &Caches, filter: EntriesFilter) -> Option<EntriesPage> {
+fn entries(caches: &ClusteredCache, filter: EntriesFilter) -> Option<EntriesPage> {
     let search = Search {
         text: filter.text,
         after: filter.after,

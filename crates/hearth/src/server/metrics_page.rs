@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use backup::{BackupSettings, LastBackup};
-use cluster::{Caches, Cluster};
+use cluster::{Cluster, ClusteredCache};
 use diagnostics::HealthMonitor;
 use monitoring::{Exporter, Scrape};
 use ops::{
@@ -36,7 +36,7 @@ struct Sources {
     cluster: Arc<Cluster>,
     clustering: Clustering,
     host: Arc<ClusterHost>,
-    caches: Caches,
+    caches: ClusteredCache,
     certificates: Arc<Certificates>,
     backup_settings: Arc<ArcSwap<BackupSettings>>,
     last_backup: Arc<LastBackup>,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::cluster::Caches;
+use ::cluster::ClusteredCache;
 use antispam::Antispam;
 use anyhow::Context;
 use auth::{Authenticator, PepperReply, TokenPepper};
@@ -16,11 +16,7 @@ use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, 
 use web::Bosh;
 
 use super::store::Store;
-use crate::{
-    cluster::{self, FailedLogins},
-    statistics::MessageCounts,
-    wiring,
-};
+use crate::{cluster::FailedLogins, statistics::MessageCounts, wiring};
 
 /// Application protocol of streams between servers with direct TLS (XEP-0368 §2.2).
 const SERVER_ALPN: &[u8] = b"xmpp-server";
@@ -34,8 +30,8 @@ pub(super) struct Xmpp {
     pub(super) sources: Arc<sources::Sources>,
     pub(super) integrations: Arc<integrations::Integrations>,
     pub(super) event_node: integrations::EventNode,
-    /// Caches shared by the cluster.
-    pub(super) caches: Caches,
+    /// The clustered cache.
+    pub(super) caches: ClusteredCache,
     pub(super) failed_logins: FailedLogins,
     /// Ad-hoc commands. They are served once the console's services exist.
     pub(super) commands: Arc<adhoc::Commands>,
@@ -81,7 +77,7 @@ impl Xmpp {
         if let Err(error) = authenticator.refresh_fake_credentials().await {
             tracing::warn!(%error, "could not read the iteration counts of passwords; retrying");
         }
-        let caches = Caches::new();
+        let caches = ClusteredCache::new();
         let failed_logins = FailedLogins::share(&caches, &authenticator);
 
         let feature_settings = settings.live();
@@ -91,7 +87,7 @@ impl Xmpp {
         let message_counts = Arc::new(MessageCounts::default());
         features.push(message_counts.clone());
         let room_settings = settings.live();
-        let ownership = Arc::new(ClusterOwnership::new(&caches, cluster::ROOMS));
+        let ownership = Arc::new(ClusterOwnership::new(&caches));
         let rooms = Rooms::new(&store.storage, Arc::clone(&room_settings), ownership).await;
         let rooms = rooms.context("the chat rooms cannot be started")?;
         rooms.set_archive(Arc::new(RoomArchives::new(&feature_settings)));
@@ -138,16 +134,10 @@ impl Xmpp {
         let remote_servers = remote_servers
             .await
             .context("connections with other servers cannot be started")?;
-        let components = component::Server::new(
-            &router,
-            authenticator.clone(),
-            &caches,
-            cluster::COMPONENTS,
-            component_settings,
-        );
+        let components = component::Server::new(&router, authenticator.clone(), &caches, component_settings);
         let registered = Arc::clone(&components);
         settings.apply(move |_| registered.register());
-        let event_node = integrations::EventNode::new(&caches, cluster::EVENTS);
+        let event_node = integrations::EventNode::new(&caches);
         // Features start their services.
         router.announce_settings().await;
 

@@ -1,19 +1,15 @@
-//! Placement: a key has one owner, whatever happens to the nodes.
+//! Claims: a key has one owner, whatever happens to the nodes.
 
 use std::time::Duration;
 
-use cluster::state::CacheId;
-use cluster::{CacheDescription, Claim, MemberStatus, Placed, Placement};
+use cluster::{Claim, Claims, MemberStatus, Placed, tables};
 use futures_util::future::join_all;
 
 use crate::engine::nodes::{World, comes_to, until};
 
-fn placements(world: &World) -> Vec<Placement<String>> {
-    let describe = CacheDescription::UNKNOWN.describe;
+fn open_rooms(world: &World) -> Vec<Claims<String>> {
     let nodes = world.nodes.iter();
-    nodes
-        .map(|node| Placement::new(&node.caches, CacheId(3), "rooms", describe))
-        .collect()
+    nodes.map(|node| node.caches.claims(tables::ROOMS)).collect()
 }
 
 fn hall() -> String {
@@ -21,7 +17,7 @@ fn hall() -> String {
 }
 
 /// Claims a key that no node has.
-async fn claim(rooms: &Placement<String>) -> Claim {
+async fn claim(rooms: &Claims<String>) -> Claim {
     match rooms.claim(&hall()).await.unwrap() {
         Placed::Here(claim) => claim,
         Placed::AlreadyHere => panic!("this node already has it"),
@@ -30,7 +26,7 @@ async fn claim(rooms: &Placement<String>) -> Claim {
 }
 
 /// Claims a key again and again until this node gets it.
-async fn claim_when_free(rooms: &Placement<String>) -> Claim {
+async fn claim_when_free(rooms: &Claims<String>) -> Claim {
     let claiming = async {
         loop {
             if let Ok(Placed::Here(claim)) = rooms.claim(&hall()).await {
@@ -50,7 +46,7 @@ async fn is_lost(claim: &Claim) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
     let world = World::together(3).await;
-    let rooms = placements(&world);
+    let rooms = open_rooms(&world);
     let mut last_token = 0;
     for _ in 0..20 {
         let placed = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
@@ -77,7 +73,7 @@ async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_is_free_again_when_its_node_dies() {
     let mut world = World::together(3).await;
-    let rooms = placements(&world);
+    let rooms = open_rooms(&world);
     let dies = (world.senior() + 1) % 3;
     let first = claim(&rooms[dies]).await;
     world.kill(dies);
@@ -90,7 +86,7 @@ async fn a_key_is_free_again_when_its_node_dies() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
     let world = World::together(3).await;
-    let rooms = placements(&world);
+    let rooms = open_rooms(&world);
     let cut_off = (world.senior() + 1) % 3;
     let (node, other) = (&world.nodes[cut_off], (cut_off + 1) % 3);
     let number = node.id();
@@ -121,7 +117,7 @@ async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_join_with_the_same_key_keep_one_claim_and_leaving_ends_it() {
     let world = World::apart(2).await;
-    let rooms = placements(&world);
+    let rooms = open_rooms(&world);
     let claims = [claim(&rooms[0]).await, claim(&rooms[1]).await];
     assert!(
         claims.iter().all(Claim::is_valid),

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, CacheId, Change, Machine};
+use cluster::state::{Bound, Change, Machine};
 use cluster::{
-    Cache, CacheDescription, CachedValue, Caches, Cluster, ClusterHandler, ClusterServices, Definition, EntryOwner,
-    Event, Fence, MemberStatus, Membership, NodeId, Options, Placement, Settings, Ttl,
+    CacheDescription, CachedValue, Claims, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition,
+    Entries, Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -32,13 +32,13 @@ pub(crate) struct World {
 
 /// A node with a cache of each kind.
 pub(crate) struct Node {
-    pub(crate) caches: Caches,
+    pub(crate) caches: ClusteredCache,
     pub(crate) rpc: rpc::Handlers,
     /// Cache whose entries are owned by nodes.
-    pub(crate) own: Cache<String, u32>,
+    pub(crate) own: Entries<String, u32>,
     /// Cache with shared entries, ten at most.
-    pub(crate) shared: Cache<String, u32>,
-    pub(crate) tickets: Placement<String>,
+    pub(crate) shared: Entries<String, u32>,
+    pub(crate) tickets: Claims<String>,
     /// Number of calls of `ClusterHandler::on_fenced`.
     pub(crate) fenced: Arc<AtomicUsize>,
     cluster: Option<Cluster>,
@@ -93,11 +93,11 @@ impl World {
     /// Adds a node. Clustering is on or off as for the others.
     pub(crate) async fn add(&mut self) {
         let number = self.nodes.len();
-        let caches = Caches::new();
+        let caches = ClusteredCache::new();
         let node = Node {
-            own: caches.cache(definition(1, "own", EntryOwner::Node, None)),
-            shared: caches.cache(definition(2, "shared", EntryOwner::Shared, Some(MOST_SHARED))),
-            tickets: Placement::new(&caches, CacheId(4), "tickets", CacheDescription::UNKNOWN.describe),
+            own: caches.entries(definition(1, "own", TableKind::Directory, None)),
+            shared: caches.entries(definition(2, "shared", TableKind::Shared, Some(MOST_SHARED))),
+            tickets: caches.claims(Table::new(4, "tickets", TableKind::Claims)),
             rpc: rpc::Handlers::default(),
             caches,
             fenced: Arc::default(),
@@ -235,11 +235,9 @@ pub(crate) fn pairs(expected: &[(&str, u32)]) -> Vec<(String, u32)> {
     pairs.collect()
 }
 
-fn definition(id: u8, name: &'static str, owner: EntryOwner, entries: Option<u64>) -> Definition {
+fn definition(id: u8, name: &'static str, kind: TableKind, entries: Option<u64>) -> Definition {
     Definition {
-        id: CacheId(id),
-        name,
-        owner,
+        table: Table::new(id, name, kind),
         bound: Bound { entries, bytes: None },
         description: CacheDescription::UNKNOWN,
     }

@@ -1,4 +1,4 @@
-//! Changes of this node's sessions on their way into the cluster's session table. A client can change its session faster
+//! Changes of this node's sessions on their way into the session directory. A client can change its session faster
 //! than the cluster decides. Then only the newest change waits, because it has the whole entry.
 
 use std::collections::HashMap;
@@ -9,20 +9,20 @@ use parking_lot::Mutex;
 const PROPOSALS_MAX: usize = 4;
 
 /// Changes by the generation of their session.
-pub(super) struct SessionUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
+pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
 
 struct Updates<T> {
     proposals: usize,
     waiting: Option<T>,
 }
 
-impl<T> Default for SessionUpdates<T> {
+impl<T> Default for PendingUpdates<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T> SessionUpdates<T> {
+impl<T> PendingUpdates<T> {
     /// Adds a change. Returns it if the caller must propose it, and call [`Self::next`] afterwards. `create`
     /// runs under the lock, so the change that waits is the one that was created last.
     pub(super) fn begin(&self, generation: u64, create: impl FnOnce() -> T) -> Option<T> {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn only_the_newest_of_many_changes_waits() {
-        let updates = SessionUpdates::default();
+        let updates = PendingUpdates::default();
         let proposed = (0..100).filter_map(|change| updates.begin(1, || change));
         assert_eq!(proposed.count(), PROPOSALS_MAX);
         assert_eq!(updates.begin(2, || 7), Some(7), "another session does not wait");

@@ -1,0 +1,223 @@
+//! A directory: each node publishes what it hosts, and every node follows the changes.
+//!
+//! **Invariant:** a key has at most one entry, which only its node can update or remove, and which disappears with that
+//! node. The directory exists only within a cluster, so its user republishes its entries after every join.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+
+use super::updates::PendingUpdates;
+use crate::state::{CacheId, Change, Command, Entry, Expect, Machine, Outcome, Put, Remove};
+use crate::{Membership, NodeId};
+
+/// Delay before a removal is proposed again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Handle to a directory with values of type `V`.
+pub struct Directory<V> {
+    id: CacheId,
+    /// Orders the updates of an entry; the highest wins.
+    next_seq: AtomicU64,
+    value: PhantomData<fn(V) -> V>,
+}
+
+/// Writes this node's entries during one membership.
+pub struct DirectoryWriter<V> {
+    directory: Arc<Directory<V>>,
+    membership: Arc<Membership>,
+    updates: Arc<PendingUpdates<Command>>,
+}
+
+/// An entry of a directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirectoryEntry<V> {
+    /// Key.
+    pub key: Bytes,
+    /// The node that owns the entry.
+    pub node: NodeId,
+    /// Distinguishes the entry from all others of its node, including earlier ones with this key.
+    pub generation: u64,
+    /// Value.
+    pub value: V,
+}
+
+/// A change of a directory. The entries of a lost node disappear without one.
+#[derive(Debug)]
+pub enum DirectoryChange<V> {
+    /// An entry was inserted, replaced or updated.
+    Put(DirectoryEntry<V>),
+    /// An entry was removed.
+    Removed(DirectoryEntry<V>),
+    /// Anything may have changed: read all [entries](Directory::entries) again.
+    Reset,
+}
+
+/// Why an entry was not inserted.
+#[derive(Debug, PartialEq, Eq)]
+pub enum InsertError<V> {
+    /// The key has this other entry.
+    Taken(DirectoryEntry<V>),
+    /// The entry to replace no longer exists.
+    Stale,
+    /// The cluster did not decide in time. The entry may still appear, so the caller must remove it.
+    Undecided,
+}
+
+impl<V> Directory<V> {
+    pub(super) fn new(id: CacheId) -> Self {
+        Self {
+            id,
+            next_seq: AtomicU64::new(0),
+            value: PhantomData,
+        }
+    }
+}
+
+impl<V: DeserializeOwned> Directory<V> {
+    /// Returns the writer for a membership.
+    #[must_use]
+    pub fn writer(self: &Arc<Self>, membership: &Arc<Membership>) -> DirectoryWriter<V> {
+        DirectoryWriter {
+            directory: Arc::clone(self),
+            membership: Arc::clone(membership),
+            updates: Arc::default(),
+        }
+    }
+
+    /// Returns the entries of all nodes, in no order.
+    pub fn entries(&self, machine: &Machine) -> impl Iterator<Item = DirectoryEntry<V>> {
+        let entries = machine.entries(self.id);
+        entries.filter_map(|entry| decode(entry.to_key(), entry.owner, entry.stamp, entry.value))
+    }
+
+    /// Counts the entries of a node.
+    #[must_use]
+    pub fn count(&self, machine: &Machine, node: NodeId) -> u64 {
+        machine.owned_by(self.id, node)
+    }
+
+    /// Interprets a change of the replicated state; `None` if it does not concern this directory.
+    #[must_use]
+    pub fn change(&self, change: &Change) -> Option<DirectoryChange<V>> {
+        match change {
+            Change::Put(id, key, entry) if *id == self.id => {
+                decode(key.clone(), entry.owner, entry.stamp, &entry.value).map(DirectoryChange::Put)
+            }
+            Change::Removed(id, key, entry) if *id == self.id => {
+                decode(key.clone(), entry.owner, entry.stamp, &entry.value).map(DirectoryChange::Removed)
+            }
+            Change::Reset => Some(DirectoryChange::Reset),
+            Change::Up(_) | Change::Down(_) | Change::Put(..) | Change::Removed(..) => None,
+        }
+    }
+}
+
+impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
+    /// Inserts an entry if its key is free.
+    ///
+    /// # Errors
+    /// If the key is taken, or the cluster does not decide.
+    pub async fn insert(&self, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
+        self.propose(entry, Expect::Free).await
+    }
+
+    /// Atomically replaces the entry that `node` has with this `generation`.
+    ///
+    /// # Errors
+    /// If the key has another entry or none, or the cluster does not decide.
+    pub async fn replace(&self, node: NodeId, generation: u64, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
+        self.propose(entry, Expect::Of(node, generation)).await
+    }
+
+    /// Changes the value of an entry in the background. Bursts are coalesced, and the latest value wins.
+    pub fn update(&self, entry: &DirectoryEntry<V>, runtime: &Handle) {
+        let generation = entry.generation;
+        let Some(first) = self.updates.begin(generation, || self.put(entry, Expect::Earlier)) else {
+            return;
+        };
+
+        let membership = Arc::clone(&self.membership);
+        let updates = Arc::clone(&self.updates);
+        runtime.spawn(async move {
+            let mut next = Some(first);
+            while let Some(put) = next {
+                if let Err(error) = membership.propose(put).await {
+                    tracing::debug!(target: "cluster", %error, "could not update a directory entry for other nodes");
+                }
+                next = updates.next(generation);
+            }
+        });
+    }
+
+    /// Removes an entry of this node. Retries until the cluster has decided or the membership is over.
+    pub async fn remove(&self, key: Bytes, generation: u64) {
+        let remove = Command::Remove(Remove {
+            cache: self.directory.id,
+            key,
+            owner: Some(self.membership.me()),
+            stamp: generation,
+        });
+        while !self.membership.is_over() {
+            if self.membership.propose(remove.clone()).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn propose(&self, entry: DirectoryEntry<V>, expect: Expect) -> Result<(), InsertError<V>> {
+        if entry.node != self.membership.me() {
+            return Err(InsertError::Undecided);
+        }
+
+        let put = self.put(&entry, expect);
+        match self.membership.propose(put).await {
+            Ok(Outcome::Done) => Ok(()),
+            Ok(Outcome::Taken(other)) => {
+                let other = decode(entry.key, other.owner, other.stamp, &other.value);
+                Err(other.map_or(InsertError::Undecided, InsertError::Taken))
+            }
+            Ok(Outcome::Stale) => Err(InsertError::Stale),
+            // A directory has no size limit and no locks.
+            Ok(Outcome::Refused | Outcome::Full | Outcome::Locked(_)) | Err(_) => Err(InsertError::Undecided),
+        }
+    }
+
+    fn put(&self, entry: &DirectoryEntry<V>, expect: Expect) -> Command {
+        Command::Put(Put {
+            cache: self.directory.id,
+            key: entry.key.clone(),
+            entry: Entry {
+                owner: Some(entry.node),
+                stamp: entry.generation,
+                seq: self.directory.next_seq.fetch_add(1, Ordering::Relaxed),
+                expires_at_micros: None,
+                value: rpc::encode(&entry.value),
+            },
+            expect,
+        })
+    }
+}
+
+fn decode<V: DeserializeOwned>(
+    key: Bytes,
+    owner: Option<NodeId>,
+    generation: u64,
+    value: &[u8],
+) -> Option<DirectoryEntry<V>> {
+    let node = owner?;
+    let value = rpc::decode(node.0, value)?;
+    Some(DirectoryEntry {
+        key,
+        node,
+        generation,
+        value,
+    })
+}
