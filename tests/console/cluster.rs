@@ -66,6 +66,9 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     // Caches and entries of one server, shown by another one.
     browsers[0].click_live(Locator::LinkText("n2")).await?;
     browsers[0].until("Processor wait time").await?;
+    for kind in ["session directory", "ownership claims", "shared entries"] {
+        browsers[0].until(kind).await?;
+    }
     browsers[0].until_selector(".chart path[d^=M]").await?;
     browsers[0].check_layout(&[DESKTOP], "node").await?;
     browsers[0].click_live(Locator::LinkText("sessions")).await?;
@@ -260,7 +263,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         second
             .get(&page)
             .says(200, "sessions")
-            .says(200, "<h2>Caches</h2>")
+            .says(200, "<h2>Clustered cache</h2>")
             .says(200, "failed logins by address");
 
         fleet.signal(2, Signal::SIGSTOP)?;

@@ -170,6 +170,7 @@ pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
     infos
         .map(|info| CacheInfo {
             name: info.name.to_owned(),
+            kind: info.kind.label().into(),
             entries: info.size.entries,
             bytes: info.size.bytes,
             hits: info.hits,

@@ -146,12 +146,15 @@ pub struct ClusterMember {
     pub is_voter: bool,
 }
 
-/// A clustered cache on one node.
+/// A table of the clustered cache on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Cache)]
 pub struct CacheInfo {
-    /// Name of the cache.
+    /// Name of the table.
     pub name: String,
+    /// Kind of table: session directory, ownership claims or shared entries.
+    #[schema(value_type = String)]
+    pub kind: Text,
     /// Number of entries.
     pub entries: u64,
     /// Size of all entries in bytes, keys included.
