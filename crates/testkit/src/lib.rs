@@ -9,6 +9,7 @@ pub mod groups;
 pub mod insecure_tls;
 pub mod interests;
 pub mod invitations;
+pub mod node_wire;
 pub mod other_servers;
 pub mod peer;
 pub mod refusals;
