@@ -169,3 +169,15 @@ fn pack(bound: BoundStream, acked: u32, received: u32) -> DetachedStream {
 fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("a vector accepts all writes")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resumption_payloads_match_their_wire_snapshots() {
+        testkit::node_wire::check::<ResumeRequest<'_>>("c2s.resume-request");
+        testkit::node_wire::check::<Refusal>("c2s.resume-refusal");
+        testkit::node_wire::check::<State>("c2s.stream-state");
+    }
+}

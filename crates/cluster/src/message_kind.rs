@@ -14,3 +14,22 @@ pub(crate) const STAND: u8 = 6;
 pub(crate) const KEYS: u8 = 8;
 /// An [`rpc::Request`].
 pub(crate) const RPC: u8 = 9;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::lease::Message;
+    use crate::link::KeyHash;
+    use crate::state::{Batch, Outcome};
+
+    #[test]
+    fn kinds_and_bodies_match_their_wire_snapshots() {
+        testkit::node_wire::check_bytes("link.kinds", &[LEASE, RAFT, PROPOSE, LEAVE, STAND, KEYS, RPC]);
+        testkit::node_wire::check::<Message>("link.lease");
+        testkit::node_wire::check::<Batch>("link.proposal");
+        testkit::node_wire::check::<(u64, Vec<Outcome>)>("link.proposal-result");
+        testkit::node_wire::check::<BTreeSet<KeyHash>>("link.keys");
+    }
+}

@@ -34,6 +34,8 @@ pub trait Message: Serialize {
 }
 
 /// Declares all requests of a module, as `"name": RequestType => ResponseType;`.
+///
+/// Also generates their snapshot test, so the crate needs `testkit` as a dev-dependency.
 #[macro_export]
 macro_rules! requests {
     ($($name:literal: $request:ty => $response:ty;)+) => {
@@ -41,15 +43,25 @@ macro_rules! requests {
             const NAME: &'static str = $name;
             type Response = $response;
         })+
+
+        #[test]
+        fn requests_match_their_wire_snapshots() {
+            $(::testkit::node_wire::check_request::<$request>();)+
+        }
     };
 }
 
-/// Declares the message type of a service, as `service_name, MessageType`.
+/// Declares the message type of a service, as `service_name, MessageType`, and generates its snapshot test.
 #[macro_export]
 macro_rules! message {
     ($service:expr, $message:ty) => {
         impl $crate::Message for $message {
             const SERVICE: &'static str = $service;
+        }
+
+        #[test]
+        fn messages_match_their_wire_snapshot() {
+            ::testkit::node_wire::check_message::<$message>();
         }
     };
 }

@@ -218,4 +218,10 @@ mod tests {
             let _ = Beacon::read(&datagram);
         }
     }
+
+    #[test]
+    fn beacons_match_their_wire_snapshots() {
+        let datagram = beacon(&["192.0.2.1:7800", "[2001:db8::1]:7800"]).seal(&key());
+        testkit::node_wire::check_bytes("discovery.beacon", &datagram);
+    }
 }

@@ -208,4 +208,12 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn frames_match_their_wire_snapshots() {
+        let mut frame = BytesMut::new();
+        put(&mut frame, 3, &Header::Data { number: 300 }, b"body");
+        testkit::node_wire::check_bytes("link.framing", &frame);
+        testkit::node_wire::check::<Header>("link.header");
+    }
 }

@@ -52,3 +52,14 @@ pub(super) fn encode(message: &impl Serialize) -> Bytes {
 pub(crate) fn group_of(call: &[u8]) -> Option<Group> {
     postcard::take_from_bytes::<Group>(call).ok().map(|(group, _)| group)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn raft_messages_match_their_wire_snapshots() {
+        testkit::node_wire::check::<Call>("raft.call");
+        testkit::node_wire::check::<Reply>("raft.reply");
+    }
+}

@@ -131,3 +131,13 @@ impl ImageReader {
 fn encode(part: &Part) -> Vec<u8> {
     postcard::to_allocvec(part).expect("plain data can be serialised")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_match_their_wire_snapshots() {
+        testkit::node_wire::check::<Part>("raft.image");
+    }
+}

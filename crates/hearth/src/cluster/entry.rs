@@ -119,4 +119,10 @@ mod tests {
         }
         assert_eq!(describe(b"romeo@example.org/orchard", b"").1, "a value of 0 bytes");
     }
+
+    #[test]
+    fn table_entries_match_their_wire_snapshots() {
+        testkit::node_wire::check::<EntryValue>("table.sessions");
+        testkit::node_wire::check::<(auth::LoginSource, auth::SourceFailures)>("table.failed-logins");
+    }
 }

@@ -265,3 +265,13 @@ pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
 fn write<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_match_their_wire_snapshots() {
+        testkit::node_wire::check::<Frame<'_>>("router.frame");
+    }
+}
