@@ -8,11 +8,6 @@
 //! | the baseline, Hearth and other servers in one table | [`compare`] |
 //! | one server and a cluster in one table | [`cluster`] |
 //! | the cost of pages from a large archive | [`archive`] |
-//! | the cost of phones that sleep | [`sleep`] |
-//! | the move from Openfire | [`import`] |
-//! | logins with tokens, and during a comparison with a source of accounts | [`sources`] |
-//! | the cost of a webhook and of rules | [`integrations`] |
-//! | response times of the console's pages | [`console`] |
 
 pub mod archive;
 pub mod child;
@@ -20,12 +15,9 @@ pub mod client;
 pub mod cluster;
 pub mod command;
 pub mod compare;
-pub mod console;
 pub mod descriptors;
 mod hearth;
 pub mod histogram;
-pub mod import;
-pub mod integrations;
 mod machine;
 mod ports;
 mod postgres;
@@ -35,6 +27,4 @@ pub mod report;
 pub mod scan;
 pub mod scenario;
 pub mod scram;
-pub mod sleep;
-pub mod sources;
 pub mod wire;

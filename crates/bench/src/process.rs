@@ -63,14 +63,6 @@ impl Server {
         })
     }
 
-    /// Bytes that the processes have caused to be written to a disk.
-    pub fn bytes_written(&self) -> anyhow::Result<Option<u64>> {
-        self.sum(|pid| {
-            let io = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
-            number(&io, "write_bytes:").context("no write_bytes in its statistics")
-        })
-    }
-
     /// Number of wake-ups of all present threads: voluntary context switches.
     pub fn wake_ups(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {

@@ -14,4 +14,4 @@ pub use fleet::{Failures, Fleet, Traffic};
 pub use session::Goal;
 pub use sessions::Sessions;
 pub(crate) use target::SOURCES;
-pub use target::{Accounts, Mechanism, Security, Target};
+pub use target::{Accounts, Security, Target};

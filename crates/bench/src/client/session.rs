@@ -1,6 +1,6 @@
 //! One client session, from the stream header to available presence.
 
-use super::target::{Mechanism, Security, Target};
+use super::target::{Security, Target};
 use crate::scan;
 use crate::scram::Hash;
 use crate::scram::client::{Exchange, KeyCache};
@@ -33,8 +33,8 @@ enum Stage {
     Upgrade,
     Registered,
     Challenge(Exchange),
-    /// With the expected data, if the mechanism has any.
-    Success(Option<String>),
+    /// With the expected server signature.
+    Success(String),
     Bound,
     Enabled,
     Roster,
@@ -145,13 +145,7 @@ impl Session {
                 self.challenged(&exchange, item, target, keys, outbox)
             }
             Stage::Success(expected) if item.starts_with(b"<success") => {
-                self.succeeded(expected.as_deref(), item, target, outbox)
-            }
-            // RFC 7628 §3.2.2: a challenge refuses a token. The reason follows the response.
-            Stage::Success(None) if item.starts_with(b"<challenge") => {
-                self.stage = Stage::Success(None);
-                outbox.extend_from_slice(b"<response xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>AQ==</response>");
-                Step::Wait
+                self.succeeded(&expected, item, target, outbox)
             }
             Stage::Bound if is_answer(item, b"bind") => self.bound(item, target, outbox),
             Stage::Enabled if item.starts_with(b"<enabled") => self.send_presence(outbox),
@@ -229,31 +223,19 @@ impl Session {
             scan::contains(features, name.as_bytes())
         };
         let user = target.accounts.user(self.account);
-        let (mechanism, message, stage) = match &target.accounts.mechanism {
-            Mechanism::Scram => {
-                let Some(hash) = Hash::ALL.into_iter().find(offered) else {
-                    return self.fail(features);
-                };
-                let exchange = Exchange::new(hash, &user, &nonce());
-                (hash.mechanism(), exchange.first(), Stage::Challenge(exchange))
-            }
-            Mechanism::Plain => {
-                let message = format!("\0{user}\0{}", target.accounts.password(self.account));
-                ("PLAIN", message, Stage::Success(None))
-            }
-            Mechanism::OAuthBearer(tokens) => {
-                let message = format!("n,,\x01auth=Bearer {}\x01\x01", tokens[self.account]);
-                ("OAUTHBEARER", message, Stage::Success(None))
-            }
+        let Some(hash) = Hash::ALL.into_iter().find(offered) else {
+            return self.fail(features);
         };
+        let mechanism = hash.mechanism();
+        let exchange = Exchange::new(hash, &user, &nonce());
         write_formatted(
             outbox,
             format_args!(
                 "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='{mechanism}'>{}</auth>",
-                STANDARD.encode(message)
+                STANDARD.encode(exchange.first())
             ),
         );
-        self.stage = stage;
+        self.stage = Stage::Challenge(exchange);
         Step::Wait
     }
 
@@ -278,12 +260,12 @@ impl Session {
                 STANDARD.encode(answer.message)
             ),
         );
-        self.stage = Stage::Success(Some(answer.expected));
+        self.stage = Stage::Success(answer.expected);
         Step::Wait
     }
 
-    fn succeeded(&mut self, expected: Option<&str>, success: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
-        if expected.is_some() && sasl_text(success, b"success").as_deref() != expected {
+    fn succeeded(&mut self, expected: &str, success: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
+        if sasl_text(success, b"success").as_deref() != Some(expected) {
             return self.fail(success);
         }
         self.is_authenticated = true;

@@ -19,17 +19,6 @@ pub enum Security {
     WebSocket,
 }
 
-/// SASL mechanism of the logins.
-#[derive(Clone, Debug)]
-pub enum Mechanism {
-    /// The best kind of SCRAM that the server offers.
-    Scram,
-    /// RFC 4616.
-    Plain,
-    /// RFC 7628, with a token for each account.
-    OAuthBearer(Vec<String>),
-}
-
 /// Account names and passwords, made from a number.
 #[derive(Clone, Debug)]
 pub struct Accounts {
@@ -37,8 +26,6 @@ pub struct Accounts {
     pub user: String,
     /// Pattern of passwords; without `{n}` all accounts have the same password.
     pub password: String,
-    /// SASL mechanism.
-    pub mechanism: Mechanism,
     /// Resource that all clients bind. Further devices of an account add a number to it.
     pub resource: String,
     /// Number of accounts, if each has several devices, which get copies of its messages (XEP-0280). Session `n` then
@@ -51,7 +38,6 @@ impl Default for Accounts {
         Self {
             user: "user{n}".to_owned(),
             password: "bench".to_owned(),
-            mechanism: Mechanism::Scram,
             resource: "bench".to_owned(),
             count: None,
         }

@@ -7,11 +7,6 @@ mod under;
 use crate::archive::Archive;
 use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
-use crate::console::Console;
-use crate::import::Import;
-use crate::integrations::Integrations;
-use crate::sleep::Sleep;
-use crate::sources::Sources;
 use clap::{Parser, Subcommand};
 
 /// Benchmarks of XMPP servers.
@@ -39,16 +34,6 @@ enum Subcommands {
     Growth(Growth),
     /// Measure the cost of pages from a large archive.
     Archive(Archive),
-    /// Measure response times of the console with many accounts and sessions.
-    Console(Console),
-    /// Measure the memory and the writes for phones that sleep in rooms.
-    Sleep(Sleep),
-    /// Measure logins with tokens of an issuer, and logins during a comparison with a source of accounts.
-    Sources(Sources),
-    /// Measure the time and the memory of an import from Openfire.
-    Import(Import),
-    /// Measure the cost of a message with a webhook for all messages, and with 100 rules.
-    Integrations(Integrations),
     #[command(hide = true)]
     Under(under::Under),
 }
@@ -63,11 +48,6 @@ impl Command {
             Subcommands::Cluster(cluster) => cluster.execute(),
             Subcommands::Growth(growth) => growth.execute(),
             Subcommands::Archive(archive) => archive.execute(),
-            Subcommands::Console(console) => console.execute(),
-            Subcommands::Sleep(sleep) => sleep.execute(),
-            Subcommands::Import(import) => import.execute(),
-            Subcommands::Sources(sources) => sources.execute(),
-            Subcommands::Integrations(integrations) => integrations.execute(),
             Subcommands::Under(under) => under.execute(),
         }
     }

@@ -1,7 +1,6 @@
 //! Client of Hearth's REST API on the control socket. Sends the requests of `hearth cluster …` without starting a
 //! process for each.
 
-use super::DOMAIN;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -84,28 +83,6 @@ impl Control {
         let sessions = caches.iter().find(|cache| cache["name"] == "sessions");
         let entries = sessions.and_then(|cache| cache["entries"].as_u64());
         entries.context("there is no cache of sessions").map(Some)
-    }
-
-    /// Sets something at a path of the API.
-    pub(crate) fn put(&mut self, path: &str, body: &Value) -> anyhow::Result<()> {
-        self.ask("PUT", path, &body.to_string()).map(drop)
-    }
-
-    /// Adds a source of accounts, or changes it. A change starts a comparison.
-    pub(crate) fn set_source(&mut self, kind: &str, settings: &Value) -> anyhow::Result<()> {
-        let body = format!("{{\"settings\":{settings}}}");
-        self.ask("PUT", &format!("sources/{DOMAIN}/{kind}"), &body).map(drop)
-    }
-
-    /// Requests a comparison with a source, without waiting for it.
-    pub(crate) fn compare_source(&mut self, kind: &str) -> anyhow::Result<()> {
-        self.ask("POST", &format!("sources/{DOMAIN}/{kind}/compare"), "")
-            .map(drop)
-    }
-
-    /// Report of the last comparison with a source; null before the first one.
-    pub(crate) fn last_comparison(&mut self, kind: &str) -> anyhow::Result<Value> {
-        Ok(self.ask("GET", &format!("sources/{DOMAIN}/{kind}"), "")?["last_comparison"].take())
     }
 
     fn ask(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Value> {

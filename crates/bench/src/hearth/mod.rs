@@ -75,33 +75,6 @@ impl ServerSetup {
         text
     }
 
-    /// Enables the console from the next start on; returns its address.
-    pub(crate) fn open_console(&mut self) -> anyhow::Result<SocketAddr> {
-        let address = free_address()?;
-        self.configure("[admin]\nlisten = []", &format!("[admin]\nlisten = [\"{address}\"]"))?;
-        Ok(address)
-    }
-
-    /// Enables components from the next start on; returns their address.
-    pub(crate) fn open_components(&mut self) -> anyhow::Result<SocketAddr> {
-        let address = free_address()?;
-        self.configure(
-            "[components]\nlisten = []",
-            &format!("[components]\nlisten = [\"{address}\"]"),
-        )?;
-        Ok(address)
-    }
-
-    /// Lets a component connect; returns its secret.
-    pub(crate) fn add_component(&self, domain: &str) -> anyhow::Result<String> {
-        let mut command = self.command(&format!("component add {domain} --json"))?;
-        let answer: serde_json::Value = serde_json::from_slice(&command.stdout(Stdio::piped()).output()?.stdout)?;
-        Ok(answer["secret"]
-            .as_str()
-            .context("the component has no secret")?
-            .to_owned())
-    }
-
     /// Enables WebSocket and uploads from the next start on.
     pub(crate) fn open_http(&mut self) -> anyhow::Result<()> {
         if !self.has_http {

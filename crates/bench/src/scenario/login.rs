@@ -6,7 +6,6 @@ use super::meter::Meter;
 use crate::client::Goal;
 use crate::process::Server;
 use crate::report::Report;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Options of the login scenario.
@@ -49,16 +48,7 @@ impl Login {
         cycles.run(self.in_flight, |started| Continue::until(started, self.accounts))?;
         cycles.fleet.traffic.latency.clear();
         cycles.fleet.binds.clear();
-        self.measure(cycles, server, |_, elapsed| elapsed.as_secs_f64() >= self.seconds)
-    }
-
-    /// Measures without a warm-up until `is_over` is set, instead of for a fixed time. It makes at least one login.
-    pub(crate) fn run_until(&self, context: &mut RunContext<'_>, is_over: &AtomicBool) -> anyhow::Result<Report> {
-        let server = context.server;
-        let cycles = LoginCycles::new(context, self.accounts, self.goal())?;
-        self.measure(cycles, server, |started, _| {
-            started > 0 && is_over.load(Ordering::Relaxed)
-        })
+        self.measure(cycles, server)
     }
 
     fn goal(&self) -> Goal {
@@ -71,18 +61,12 @@ impl Login {
         }
     }
 
-    /// `is_over` gets the number of logins started so far, and the time since the start.
-    fn measure(
-        &self,
-        mut cycles: LoginCycles<'_>,
-        server: &Server,
-        is_over: impl Fn(usize, Duration) -> bool,
-    ) -> anyhow::Result<Report> {
+    fn measure(&self, mut cycles: LoginCycles<'_>, server: &Server) -> anyhow::Result<Report> {
         let reached = cycles.fleet.reached;
         let meter = Meter::start(server)?;
         let start = Instant::now();
         cycles.run(self.in_flight, |started| {
-            if is_over(started, start.elapsed()) {
+            if start.elapsed().as_secs_f64() >= self.seconds {
                 Continue::No
             } else if self.is_due(started, start.elapsed()) {
                 Continue::Yes
