@@ -37,7 +37,6 @@ use std::{sync::Arc, time::Duration};
 use protocol::{ns, stream::Limits, xep::Xep};
 use router::Router;
 use serde::{Deserialize, Serialize};
-use storage::StorageError;
 use stream::SocketConnection;
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -51,7 +50,6 @@ pub use settings::{DomainName, LiveSettings, NoDomain, NoRoute, Route, Settings}
 use dns::Resolver;
 use incoming::{IncomingLimits, Peers, StreamBudget};
 use links::Links;
-use secret::Secret;
 use service::RemoteService;
 use verification::CheckLimits;
 
@@ -121,7 +119,7 @@ pub struct Server {
     certificates: Arc<Certificates>,
     settings: LiveSettings,
     resolver: Resolver,
-    secret: Secret,
+    secret: SecretSource,
     links: Links,
     peers: Peers,
     incoming: IncomingLimits,
@@ -133,25 +131,22 @@ pub struct Server {
 impl Server {
     /// Creates the service, and has the router send it the stanzas for all foreign domains.
     ///
-    /// # Errors
-    /// If the database does not answer.
-    ///
     /// # Panics
     /// If the router has such a service already.
-    pub async fn new(
+    pub fn new(
         router: &Arc<Router>,
         tls: Tls,
         certificates: Arc<Certificates>,
         settings: LiveSettings,
         secret: SecretSource,
-    ) -> Result<Arc<Self>, StorageError> {
+    ) -> Arc<Self> {
         let server = Arc::new(Self {
             router: router.clone(),
             tls,
             certificates,
             settings,
             resolver: Resolver::of_system(),
-            secret: Secret::new(secret),
+            secret,
             links: Links::default(),
             peers: Peers::default(),
             incoming: IncomingLimits::default(),
@@ -163,8 +158,7 @@ impl Server {
         server.register_rpc();
         router.services().connect(service.clone());
         router.services().set_remote(service);
-        server.stored_secret().await?;
-        Ok(server)
+        server
     }
 
     /// Accepts streams of other servers until this one stops. `is_direct_tls`: they begin with the TLS handshake

@@ -81,7 +81,6 @@ pub struct StreamCounts {
 rpc::requests! {
     "s2s.list": ListConnections => Vec<RemoteConnection>;
     "s2s.close": CloseConnections => usize;
-    "s2s.derives-secret": DerivesSecret => ();
 }
 
 /// Asks a node for its connections.
@@ -91,10 +90,6 @@ struct ListConnections;
 /// Asks a node to close its connections with a domain and its subdomains. It returns their number.
 #[derive(Serialize, Deserialize)]
 struct CloseConnections(String);
-
-/// Asks whether a node derives its dialback secret.
-#[derive(Serialize, Deserialize)]
-struct DerivesSecret;
 
 impl Server {
     /// Lists the connections of all nodes.
@@ -135,12 +130,6 @@ impl Server {
         self.close_own(domain) + answers.into_iter().flatten().sum::<usize>()
     }
 
-    /// Number of other nodes that derive their dialback secret.
-    pub(crate) async fn count_deriving_nodes(self: &Arc<Self>) -> usize {
-        let answers = self.router.context().call_others(&DerivesSecret, ANSWER_TIMEOUT).await;
-        answers.into_iter().flatten().count()
-    }
-
     pub(crate) fn register_rpc(self: &Arc<Self>) {
         let handlers = self.router.services().rpc();
         handlers.register_weak(self, |server, _, ListConnections| ready(server.own_connections()));
@@ -148,7 +137,6 @@ impl Server {
             let domain = domain.parse::<DomainName>();
             ready(domain.map_or(0, |domain| server.close_own(&domain)))
         });
-        handlers.register(|_, DerivesSecret| ready(Ok(())));
     }
 
     fn own_connections(&self) -> Vec<RemoteConnection> {

@@ -18,7 +18,7 @@ use crate::{
 /// Name of the service among all that talk to other nodes.
 const NAME: &str = "s2s";
 
-/// Message to the same service of another node. Earlier versions ignore all of them.
+/// Message to the same service of another node.
 #[derive(Serialize, Deserialize)]
 enum Message<'a> {
     /// The server of this domain has connected, so it may be reachable again.
@@ -77,12 +77,6 @@ impl Service for RemoteService {
         if let (Some(server), Some(Message::Retry(remote))) = (self.0.upgrade(), rpc::decode(node, &message)) {
             server.links.retry(remote);
         }
-    }
-
-    async fn nodes_changed(&self, _cx: &Context) {
-        let Some(server) = self.0.upgrade() else { return };
-        // The last node of an earlier version may be gone. After an error, the next dialback tries again.
-        server.tasks.clone().spawn(async move { server.stored_secret().await });
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let (server, mut peers) = (Server::start(time.open_database().await).await, Peers::new());
         let listener = socket::listener(ListenerSettings::default());
-        let (address, streams) = (listener.local_addr(), start_streams(&server, &peers).await);
+        let (address, streams) = (listener.local_addr(), start_streams(&server, &peers));
         tokio::spawn(async move { streams.serve(listener, false).await });
         let mut juliet = server.online("juliet@localhost/balcony").await;
         for (word, argument) in script::steps(input) {
@@ -98,7 +98,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     })
 }
 
-async fn start_streams(server: &Server, peers: &Peers) -> Arc<s2s::Server> {
+fn start_streams(server: &Server, peers: &Peers) -> Arc<s2s::Server> {
     let routes = vec![peers.evil.route(EVIL), peers.honest.route(HONEST)];
     let settings = s2s::Settings {
         is_tls_required: false,
@@ -115,8 +115,7 @@ async fn start_streams(server: &Server, peers: &Peers) -> Arc<s2s::Server> {
         client: client.expect("TLS is set up"),
     };
     let secret: SecretSource = Box::new(|| Box::pin(async { Some([7; 32]) }));
-    let streams = s2s::Server::new(&server.router, tls, certificates, settings.live(), secret).await;
-    streams.expect("the database answers")
+    s2s::Server::new(&server.router, tls, certificates, settings.live(), secret)
 }
 
 async fn write(juliet: &mut Client, to: &[u8]) {

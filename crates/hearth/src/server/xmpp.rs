@@ -131,9 +131,6 @@ impl Xmpp {
             remote_settings,
             dialback_secret(store.token_pepper.clone()),
         );
-        let remote_servers = remote_servers
-            .await
-            .context("connections with other servers cannot be started")?;
         let components = component::Server::new(&router, authenticator.clone(), &caches, component_settings);
         let registered = Arc::clone(&components);
         settings.apply(move |_| registered.register());

@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use protocol::xep::dialback;
-use storage::{NewServer, NodeStatus, ServerState};
 use testkit::test_router::Harness;
 
 use crate::{
-    peer::{Peer, listener},
+    peer::Peer,
     test_server::{SECRET, TestServer, one_server_on, plain},
 };
 
@@ -37,55 +36,11 @@ async fn verify(server: &TestServer, secret: &[u8]) -> String {
     peer.element().await.get("type").unwrap().to_owned()
 }
 
-async fn is_stored(server: &TestServer) -> bool {
-    let secrets = server.harness.router.storage().secrets();
-    secrets.get("dialback").await.unwrap().is_some()
-}
-
 #[tokio::test]
 async fn a_key_made_from_a_copy_of_the_database_is_not_confirmed() {
     let server = one_server_on(upgraded().await, &plain()).await;
-    assert!(!is_stored(&server).await);
     assert!(!confirms(&server, &STORED).await);
     assert!(confirms(&server, &SECRET).await);
-}
-
-#[tokio::test]
-async fn the_stored_secret_holds_only_while_a_node_of_the_earlier_version_runs() {
-    let harness = upgraded().await;
-    let mut node = NewServer {
-        server_key: "old".to_owned(),
-        name: "old".to_owned(),
-        version: "0.0.9".to_owned(),
-        protocol_min: 1,
-        protocol_max: 1,
-        link_key: [0; 32],
-        state: ServerState {
-            node_status: NodeStatus::Member,
-            addresses: Vec::new(),
-        },
-    };
-    let id = harness.router.storage().cluster().register(&node).await.unwrap();
-    let server = one_server_on(harness, &plain()).await;
-    assert!(confirms(&server, &STORED).await);
-
-    // The other node must be able to confirm the keys of this one.
-    let (rome, address) = listener().await;
-    server.add_route("rome.example", address);
-    server
-        .harness
-        .arrives("<message from='localhost' to='rome.example'/>")
-        .await;
-    let mut peer = Peer::accept(&rome).await;
-    peer.answer_header().await;
-    let key = peer.element().await.own_text();
-    assert!(dialback::is_key(&key, &STORED, "rome.example", "localhost", "x"));
-
-    node.state.node_status = NodeStatus::Alone;
-    let cluster = server.harness.router.storage().cluster();
-    cluster.heartbeat(id, &node.state).await.unwrap();
-    assert!(!confirms(&server, &STORED).await);
-    assert!(!is_stored(&server).await);
 }
 
 #[tokio::test]

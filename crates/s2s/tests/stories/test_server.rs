@@ -106,8 +106,7 @@ impl TestServer {
         let source = has_secret.clone();
         let secret: SecretSource =
             Box::new(move || Box::pin(std::future::ready(source.load(Ordering::Relaxed).then_some(SECRET))));
-        let server = Server::new(&harness.router, tls, certificates, settings.clone(), secret).await;
-        let server = server.unwrap();
+        let server = Server::new(&harness.router, tls, certificates, settings.clone(), secret);
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let free_port = (Ipv4Addr::LOCALHOST, 0).into();
         let listener = Listener::bind(free_port, ListenerSettings::default(), limiter).unwrap();
