@@ -70,7 +70,7 @@ impl ServerBlocklist {
     }
 
     /// Makes all nodes apply the block list and store their hits. Returns the occupants and presence that they have
-    /// removed for the change with this version, and whether all have answered. A node of version 0.1.0 never does.
+    /// removed for the change with this version, and whether all have answered.
     ///
     /// # Errors
     /// If the database does not answer.

@@ -8,7 +8,7 @@ use protocol::{Jid, jid::registrable_domain};
 
 use crate::{operation::prelude::*, properties::change_list};
 
-/// Property with more blocked domains. A configuration file can set it, and version 0.1.0 knows no other list.
+/// Property with more blocked domains. A configuration file can set it.
 const PROPERTY: &str = "s2s.blocked";
 /// Maximum number of entries. Every node reads all of them after each change.
 const ENTRIES_MAX: u32 = 50_000;
@@ -225,9 +225,6 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
     for jid in jids {
         if jid.local().is_some() {
             continue;
-        }
-        if !is_everywhere {
-            add_to_property(cx, jid.domain()).await;
         }
         closed_connections += match cx.federation.close(jid.domain()).await {
             Err(OpsError::NoServer) => 0,
@@ -513,19 +510,6 @@ pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Remov
             .refresh_everywhere(router, version)
             .await?),
         None => Ok((Removed::default(), true)),
-    }
-}
-
-/// COMPAT(Hearth, 0.1.0): during a rolling upgrade, the old nodes learn of a blocked domain by the property.
-async fn add_to_property(cx: Call<'_>, domain: &str) {
-    let add = |domains: &mut Vec<String>| {
-        if !domains.iter().any(|other| other == domain) {
-            domains.push(domain.to_owned());
-        }
-        Ok(())
-    };
-    if let Err(error) = change_list(cx, PROPERTY, add).await {
-        tracing::warn!(%error, domain, "could not add a blocked domain to s2s.blocked; old nodes do not block it");
     }
 }
 

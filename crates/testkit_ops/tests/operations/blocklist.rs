@@ -384,7 +384,7 @@ async fn domains_of_the_property_are_entries_of_the_same_list() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_know_the_list_gets_a_blocked_domain_by_the_property() {
+async fn a_block_reports_an_unresponsive_node_and_leaves_the_property_alone() {
     let cluster = ClusterHarness::open(2).await;
     let (fixture, _) = open(cluster.harness(1), true);
     assert!(
@@ -423,7 +423,7 @@ async fn a_node_that_does_not_know_the_list_gets_a_blocked_domain_by_the_propert
         )
         .await
         .unwrap();
-    assert_eq!(property.value.as_list().unwrap(), ["b.example"]);
+    assert!(property.value.as_list().unwrap().is_empty());
 }
 
 #[tokio::test]
