@@ -24,7 +24,7 @@ const STANZAS_MAX: usize = 1000;
 const BYTES_MAX: usize = 1 << 20;
 /// Clients of which it is noted that their former nodes have delivered everything.
 const COMPLETE_MAX: usize = 1000;
-/// Namespace of the payloads that say more about the sender. Nodes of earlier versions ignore them.
+/// Namespace of the payloads that say more about the sender.
 const NS: &str = "urn:hearth:room";
 const RECORDED: &str = "recorded";
 const DEPARTING: &str = "departing";

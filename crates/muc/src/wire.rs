@@ -29,7 +29,7 @@ pub(crate) enum Message {
     Room(Packet),
     /// An account or a domain is deleted, so it has no affiliations any more.
     Forget(#[serde(with = "jid")] Jid),
-    /// A session at another server or at a component asks to enter a room. Earlier versions ignore this.
+    /// A session at another server or at a component asks to enter a room.
     Entering {
         #[serde(with = "jid")]
         room: Jid,

@@ -18,13 +18,13 @@ use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;
 
 use crate::{
-    Account, Accounts, ClusterState, Core, Flow, Hosts, Services, Session, SessionTable, Trust, TrustPolicy,
+    Account, Accounts, ClusterState, Core, Flow, Services, SessionTable, Trust, TrustPolicy,
     message_rules::has_readable_content,
     peers::frame::{self, Frame},
     solicited,
 };
 
-/// Name in a [`Frame::FeatureMessage`]. Nodes of earlier versions ignore a feature that they do not know.
+/// Name in a [`Frame::FeatureMessage`].
 pub(crate) const NAME: &str = "correspondents";
 
 const PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
@@ -109,7 +109,6 @@ fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
 /// Records new correspondents in memory, on other nodes and in the database.
 pub(crate) struct CorrespondentLog {
     storage: Storage,
-    hosts: Arc<Hosts>,
     services: Arc<Services>,
     accounts: Arc<Accounts>,
     cluster_state: Arc<ClusterState>,
@@ -122,7 +121,6 @@ impl CorrespondentLog {
     pub(crate) fn new(core: &Core) -> Self {
         Self {
             storage: core.storage.clone(),
-            hosts: core.hosts.clone(),
             services: core.services.clone(),
             accounts: core.accounts.clone(),
             cluster_state: core.cluster_state.clone(),
@@ -158,17 +156,6 @@ impl CorrespondentLog {
             return;
         }
         self.add_correspondent(account, if is_private { to.clone() } else { to.to_bare() });
-    }
-
-    /// Makes correspondents of the rooms of a session that has moved here: a node of version 0.1.0 has not noted them.
-    /// The session knows only to whom it has sent presence. An occupant's JID is a full one, and is not at a host.
-    pub(crate) fn note_rooms(&self, session: &Session) {
-        for to in session.directed() {
-            let is_occupant = to.local().is_some() && !to.is_bare() && !self.hosts.contains(to.domain());
-            if is_occupant && self.trust_policy.trust(&session.account, &to).is_stranger() {
-                self.add_correspondent(&session.account, to.to_bare());
-            }
-        }
     }
 
     fn add_correspondent(&self, account: &Account, address: Jid) {

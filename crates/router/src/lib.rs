@@ -283,13 +283,7 @@ impl Router {
             &carbons,
             &replayer,
         ));
-        let transfers = Arc::new(Transfers::new(
-            &core,
-            &correspondents,
-            &replayer,
-            &features,
-            &extensions.device_hooks,
-        ));
+        let transfers = Arc::new(Transfers::new(&core, &replayer, &features, &extensions.device_hooks));
         let inbound = Arc::new(Inbound::new(
             &core,
             &admission,

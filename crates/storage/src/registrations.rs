@@ -20,7 +20,7 @@ const QUOTA_TIME: Duration = Duration::from_hours(1);
 const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
 
-/// Reason of the lock of an account that waits for approval. A server of an earlier version sees an ordinary lock.
+/// Reason of the lock of an account that waits for approval.
 macro_rules! reason {
     () => {
         "waits for approval"

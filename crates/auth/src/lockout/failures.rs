@@ -1,6 +1,6 @@
 //! Failed logins from one source, and their exchange between nodes that have the same accounts.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::LoginSource;
 
@@ -53,7 +53,6 @@ pub struct SourceFailures {
     /// Number of accounts that are not remembered any more.
     others: u32,
     /// Accounts that do not count against the source. The guesses at each of them do.
-    #[serde(deserialize_with = "empty_if_missing")]
     excused: Vec<AccountFailures>,
 }
 
@@ -164,12 +163,6 @@ impl SourceFailures {
         let guessed = self.remembered().filter(move |failures| failures.guesses >= min);
         guessed.filter_map(|failures| Some((failures.account?, failures.guesses)))
     }
-}
-
-/// A node of version 0.1.0 writes no list of excused accounts, and reads past it.
-#[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
-fn empty_if_missing<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<AccountFailures>, D::Error> {
-    Ok(Vec::deserialize(deserializer).unwrap_or_default())
 }
 
 impl AccountFailures {

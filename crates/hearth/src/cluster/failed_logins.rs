@@ -148,33 +148,3 @@ async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedL
         tracing::debug!(target: "auth", %error, "could not share failed logins with other nodes");
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use auth::Outcome;
-
-    use super::*;
-
-    #[test]
-    fn nodes_of_version_0_1_0_share_their_counts_with_newer_ones() {
-        /// The accounts, and the number of others.
-        type Earlier = (Vec<(u64, Option<i64>, u32, [u32; 4])>, u32);
-        let earlier: Earlier = (vec![(7, None, 1, [9, 0, 0, 0])], 3);
-        let mut failures: SourceFailures = postcard::from_bytes(&postcard::to_allocvec(&earlier).unwrap()).unwrap();
-        assert_eq!(failures.accounts(), 4);
-        failures.count(&CountedLogin {
-            source: LoginSource::new(LoginKind::Xmpp, [192, 0, 2, 1].into()),
-            target: 8,
-            outcome: Outcome::Failure {
-                account: None,
-                guess: 1,
-                excuses: 1,
-            },
-            until_micros: 0,
-        });
-        let encoded = postcard::to_allocvec(&failures).unwrap();
-        assert_eq!(postcard::from_bytes::<Earlier>(&encoded).unwrap(), earlier);
-        assert_eq!(postcard::from_bytes::<SourceFailures>(&encoded).unwrap(), failures);
-    }
-}

@@ -1,5 +1,4 @@
-//! The logs of all servers as one, ordered by time. Each server is asked for a page of its own log, as earlier versions
-//! know it.
+//! The logs of all servers as one, ordered by time. Each server is asked for a page of its own log.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 

@@ -21,7 +21,7 @@ use crate::Hibernator;
 
 /// Time between two searches for sessions without a node. A change of the cluster starts one at once.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
-/// Time for which each node adopts only its share of the sessions. A node of an earlier version adopts none.
+/// Time for which each node adopts only its share of the sessions.
 const SHARE_TIME: Duration = Duration::from_secs(2);
 /// Time without a heartbeat after which a server outside of this cluster has failed, in milliseconds.
 const SILENCE_MAX_MILLIS: i64 = 30_000;

@@ -36,13 +36,13 @@ use std::{collections::VecDeque, sync::Arc};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::Jid;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use storage::Storage;
 
 use super::{SessionEntry, transfer_in::IncomingTransfers, transfer_out::OutgoingTransfers};
 use crate::{
     BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Directory, EnteredRoom, Features, Forwarder, Replayer,
-    Resync, Session, SessionTable, correspondents::CorrespondentLog,
+    Resync, Session, SessionTable,
 };
 
 /// Client streams of this node that can be resumed. Implemented by the crate that owns the streams.
@@ -98,14 +98,8 @@ pub struct TransferredSession {
     pub(crate) is_replay_due: bool,
     /// Encoded state that the next stream of the session needs.
     pub state: Vec<u8>,
-    /// Rooms of the session. They must stay the last field: a node of version 0.1.0 does not send them.
-    #[serde(deserialize_with = "or_default")]
+    /// Rooms of the session.
     pub(crate) rooms: Vec<EnteredRoom>,
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
-fn or_default<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<EnteredRoom>, D::Error> {
-    Ok(Vec::<EnteredRoom>::deserialize(deserializer).unwrap_or_default())
 }
 
 /// State of a session that only its own node has.
@@ -127,7 +121,6 @@ pub struct Transfers {
     pub(super) session_table: Arc<SessionTable>,
     pub(super) resync: Arc<Resync>,
     pub(super) forwarder: Arc<Forwarder>,
-    pub(super) correspondents: Arc<CorrespondentLog>,
     pub(super) replayer: Arc<Replayer>,
     pub(super) features: Arc<Features>,
     pub(super) device_hooks: Arc<dyn DeviceHooks>,
@@ -143,7 +136,6 @@ pub struct Transfers {
 impl Transfers {
     pub(crate) fn new(
         core: &Core,
-        correspondents: &Arc<CorrespondentLog>,
         replayer: &Arc<Replayer>,
         features: &Arc<Features>,
         device_hooks: &Arc<dyn DeviceHooks>,
@@ -155,7 +147,6 @@ impl Transfers {
             session_table: core.session_table.clone(),
             resync: core.resync.clone(),
             forwarder: core.forwarder.clone(),
-            correspondents: correspondents.clone(),
             replayer: replayer.clone(),
             features: features.clone(),
             device_hooks: device_hooks.clone(),

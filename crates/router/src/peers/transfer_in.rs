@@ -129,7 +129,6 @@ impl Transfers {
         );
         session.restore(&entry, snapshot);
         self.device_hooks.moved_here(&session, rooms);
-        self.correspondents.note_rooms(&session);
         // No limit here: the account had this session already.
         if self.directory.insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);

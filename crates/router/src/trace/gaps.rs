@@ -35,7 +35,7 @@ pub enum GapCause {
     NotRecorded,
     /// A server has ended without writing its last steps.
     Crash,
-    /// A node has not written its latest steps for this search: it does not answer, or has an earlier version.
+    /// A node has not written its latest steps for this search: it does not answer.
     SilentNode,
     /// The database was too slow.
     Overflow,

@@ -68,28 +68,3 @@ async fn a_domain_gets_little_more_than_its_part_by_way_of_three_nodes() {
     let usage = storage(1).log().usage(juliet.id.into()).await.expect("it is counted");
     assert!((50..=50 + 3 * 10).contains(&usage.rows), "{usage:?}");
 }
-
-#[tokio::test]
-async fn a_room_that_was_entered_on_a_node_of_the_first_version_is_a_contact_after_a_move() {
-    let cluster = ClusterHarness::open(2).await;
-    let juliet = cluster.harness(1).online(JULIET).await;
-    // Such a node remembers only the directed presence.
-    let recipients = [
-        ("ball@rooms.elsewhere.example/juliet", Trust::Contact),
-        ("tybalt@elsewhere.example", Trust::RemoteStranger),
-        ("paris@localhost/church", Trust::LocalStranger),
-    ];
-    for (to, _) in recipients {
-        assert!(juliet.session.add_directed(jid(to), 0));
-    }
-    cluster.settle().await;
-    let moved = cluster.resume(&juliet, 1, 2).await;
-    for (to, expected) in recipients {
-        let trust = cluster
-            .harness(2)
-            .router
-            .trust_policy()
-            .trust(&moved.session.account, &jid(to));
-        assert_eq!(trust, expected, "{to}");
-    }
-}
