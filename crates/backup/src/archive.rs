@@ -2,6 +2,9 @@
 //!
 //! Its entries are small, so that neither side ever has much of it in memory. The last one has a hash of all others. It
 //! shows whether the archive is complete and undamaged.
+//!
+//! The reader uses [`Header`] rather than [`tar::Archive`], which skips the padding that the hash covers. Links, sparse
+//! files and GNU or PAX extensions are never interpreted, so they cannot bypass the size limits.
 
 use std::{
     fs::File,
@@ -12,8 +15,10 @@ use std::{
 use data_encoding::HEXLOWER;
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 use futures_util::StreamExt;
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
+use tar::{EntryType, Header};
 use text::{Text, Translatable, text};
 use tokio::{sync::mpsc, time::timeout};
 
@@ -23,6 +28,8 @@ use crate::{BackupInfo, INFO, Parts};
 const BLOCK: usize = 512;
 /// Name of the last entry.
 const END: &str = "sha256";
+/// Longest name of an entry.
+const NAME_BYTES_MAX: usize = 100;
 /// Largest content of an entry. A part of a table has about 1 MiB, and at most one long row more.
 const CONTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Time in which the next part of an archive must arrive.
@@ -31,8 +38,8 @@ const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// Writes an archive.
 pub(super) struct ArchiveWriter {
     hash: Sha256,
-    /// Time of all entries, in seconds since 1970.
-    modified: u64,
+    /// Modification time of all entries.
+    modified: Timestamp,
 }
 
 /// Reads an archive.
@@ -62,50 +69,46 @@ pub enum ArchiveError {
 }
 
 impl ArchiveWriter {
-    pub(super) fn new(modified: u64) -> Self {
+    pub(super) fn new(modified: Timestamp) -> Self {
         Self {
             hash: Sha256::new(),
             modified,
         }
     }
 
-    /// Returns the bytes of an entry. Its name has at most 100 bytes.
-    pub(super) fn entry(&mut self, name: &str, content: &[u8]) -> Vec<u8> {
-        let mut bytes = header(name, content.len(), self.modified).to_vec();
+    /// Returns the bytes of an entry. Fails unless `name` is a relative path of at most 100 bytes.
+    pub(super) fn entry(&mut self, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
+        if name.len() > NAME_BYTES_MAX {
+            return Err(io::ErrorKind::InvalidFilename.into());
+        }
+
+        let mut header = Header::new_ustar();
+        header.set_path(name)?;
+        header.set_entry_type(EntryType::Regular);
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(content.len() as u64);
+        header.set_mtime(u64::try_from(self.modified.as_second()).unwrap_or(0));
+        header.set_cksum();
+
+        let mut bytes = header.as_bytes().to_vec();
         bytes.extend_from_slice(content);
         bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
         self.hash.update(&bytes);
-        compressed(&bytes)
+        Ok(compressed(&bytes))
     }
 
     /// Returns the last bytes.
     pub(super) fn end(mut self) -> Vec<u8> {
         let hash: [u8; 32] = self.hash.clone().finalize().into();
-        let mut bytes = self.entry(END, HEXLOWER.encode(&hash).as_bytes());
+        let mut bytes = self
+            .entry(END, HEXLOWER.encode(&hash).as_bytes())
+            .expect("the name is a short relative path");
         // Two empty blocks end an archive.
         bytes.extend(compressed(&[0; 2 * BLOCK]));
         bytes
     }
-}
-
-fn header(name: &str, bytes: usize, modified: u64) -> [u8; BLOCK] {
-    let mut header = [0; BLOCK];
-    let mut set = |start: usize, field: &str| header[start..start + field.len()].copy_from_slice(field.as_bytes());
-    set(0, name);
-    // Mode, user and group.
-    set(100, "0000600\0");
-    set(108, "0000000\0");
-    set(116, "0000000\0");
-    set(124, &format!("{bytes:011o}\0"));
-    set(136, &format!("{modified:011o}\0"));
-    // The sum counts its own field as spaces.
-    set(148, "        ");
-    // Kind of the entry: a file.
-    set(156, "0");
-    set(257, "ustar\x0000");
-    let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-    header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    header
 }
 
 /// Compresses a part. Parts after each other are one valid gzip file (RFC 1952 §2.2).
@@ -134,8 +137,8 @@ impl<R: Read> ArchiveReader<R> {
 
     /// Returns the next entry; `None` at the end of an archive that is complete and undamaged.
     pub(super) fn next_entry(&mut self) -> Result<Option<Entry>, ArchiveError> {
-        let mut header = [0; BLOCK];
-        self.source.read_exact(&mut header).map_err(describe)?;
+        let mut header = Header::new_old();
+        self.source.read_exact(header.as_mut_bytes()).map_err(describe)?;
         let (name, length) = parse_header(&header).ok_or(ArchiveError::Damaged)?;
         let mut content = vec![0; length.next_multiple_of(BLOCK)];
         self.source.read_exact(&mut content).map_err(describe)?;
@@ -148,7 +151,7 @@ impl<R: Read> ArchiveReader<R> {
                 Err(ArchiveError::Damaged)
             };
         }
-        self.hash.update(header);
+        self.hash.update(header.as_bytes());
         self.hash.update(&content);
         content.truncate(length);
         Ok(Some(Entry { name, content }))
@@ -249,19 +252,14 @@ fn describe(error: io::Error) -> ArchiveError {
     }
 }
 
-/// Reads the name of an entry, and the length of its content.
-fn parse_header(header: &[u8; BLOCK]) -> Option<(String, usize)> {
-    let field = |start: usize, end: usize| {
-        let field = &header[start..end];
-        let length = field.iter().position(|byte| *byte == 0).unwrap_or(field.len());
-        std::str::from_utf8(&field[..length]).ok()
-    };
-    if field(257, 263)? != "ustar" {
+/// Returns an entry's name and length, or `None` if the header is malformed or exceeds a limit.
+fn parse_header(header: &Header) -> Option<(String, usize)> {
+    let name = header.as_ustar()?.path_bytes().into_owned();
+    let length = header.entry_size().ok()?;
+    if name.len() > NAME_BYTES_MAX || length > CONTENT_BYTES_MAX {
         return None;
     }
-    let length = u64::from_str_radix(field(124, 136)?, 8).ok()?;
-    let length = usize::try_from(length).ok().filter(|_| length <= CONTENT_BYTES_MAX)?;
-    Some((field(0, 100)?.to_owned(), length))
+    Some((String::from_utf8(name).ok()?, usize::try_from(length).ok()?))
 }
 
 #[cfg(test)]
@@ -271,11 +269,11 @@ mod tests {
     use super::*;
 
     fn archive() -> Vec<u8> {
-        let mut writer = ArchiveWriter::new(1_767_225_600);
+        let mut writer = ArchiveWriter::new(Timestamp::constant(1_767_225_600, 0));
         let long: Vec<u8> = (0..=u8::MAX).cycle().take(200_000).collect();
-        let mut bytes = writer.entry("a.json", b"{}");
-        bytes.extend(writer.entry("empty", b""));
-        bytes.extend(writer.entry("files/x/000001", &long));
+        let mut bytes = writer.entry("a.json", b"{}").unwrap();
+        bytes.extend(writer.entry("empty", b"").unwrap());
+        bytes.extend(writer.entry("files/x/000001", &long).unwrap());
         bytes.extend(writer.end());
         bytes
     }
@@ -313,10 +311,29 @@ mod tests {
                 assert_eq!(entries, read(&complete).unwrap(), "{position}");
             }
         }
-        let mut writer = ArchiveWriter::new(0);
-        let mut other = writer.entry("a.json", b"[]");
-        other.extend(ArchiveWriter::new(0).end());
+        let mut writer = ArchiveWriter::new(Timestamp::UNIX_EPOCH);
+        let mut other = writer.entry("a.json", b"[]").unwrap();
+        other.extend(ArchiveWriter::new(Timestamp::UNIX_EPOCH).end());
         assert!(matches!(read(&other), Err(ArchiveError::Damaged)));
         assert!(read(b"text").is_err());
+    }
+
+    #[test]
+    fn oversized_and_foreign_headers_are_rejected_before_their_content_is_read() {
+        for (mut header, name, size) in [
+            (Header::new_ustar(), "a".to_owned(), CONTENT_BYTES_MAX + 1),
+            (Header::new_ustar(), "a".to_owned(), u64::MAX),
+            (Header::new_ustar(), format!("a/{}", "b".repeat(NAME_BYTES_MAX - 1)), 1),
+            (Header::new_gnu(), "a".to_owned(), 1),
+        ] {
+            header.set_path(&name).unwrap();
+            header.set_size(size);
+            header.set_cksum();
+            let result = read(&compressed(header.as_bytes()));
+            assert!(
+                matches!(result, Err(ArchiveError::Damaged)),
+                "{name}, {size}: {result:?}"
+            );
+        }
     }
 }

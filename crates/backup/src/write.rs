@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use files::Files;
 use futures_util::StreamExt;
+use jiff::Timestamp;
 use sealing::{SealError, Sealing};
 use serde::Serialize;
 use storage::{FileFilter, Storage, StoredFile};
-use text::text;
+use text::{Text, text};
 use tokio::{sync::mpsc::Sender, time::timeout};
 
 use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter, key::BackupKey};
@@ -63,7 +64,7 @@ impl Contents<'_> {
             tables: snapshot.info().clone(),
         };
         let mut output = Output {
-            archive: ArchiveWriter::new(u64::try_from(info.created_at.as_second()).unwrap_or(0)),
+            archive: ArchiveWriter::new(info.created_at),
             to,
         };
         output.add(INFO.to_owned(), json(&info)).await?;
@@ -137,18 +138,19 @@ impl Contents<'_> {
 impl Output<'_> {
     /// Compresses an entry on another thread, and sends it.
     async fn add(&mut self, name: String, content: Vec<u8>) -> Result<(), CopyError> {
-        let mut archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(0));
+        let mut archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(Timestamp::UNIX_EPOCH));
         let compression = tokio::task::spawn_blocking(move || {
             let bytes = archive.entry(&name, &content);
             (archive, bytes)
         });
         let (archive, bytes) = compression.await.map_err(|_| interrupted())?;
         self.archive = archive;
+        let bytes = bytes.map_err(|error| CopyError::Other(Text::untranslated(error)))?;
         self.send(bytes).await
     }
 
     async fn finish(mut self) -> Result<(), CopyError> {
-        let archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(0));
+        let archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(Timestamp::UNIX_EPOCH));
         self.send(archive.end()).await
     }
 

@@ -102,7 +102,7 @@ fn entry(name: &str, content: &[u8]) -> Vec<u8> {
     bytes.resize(124, 0);
     bytes.extend(format!("{:011o}", content.len()).as_bytes());
     bytes.resize(257, 0);
-    bytes.extend(b"ustar");
+    bytes.extend(b"ustar\x0000");
     bytes.resize(BLOCK, 0);
     bytes.extend(content);
     bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
