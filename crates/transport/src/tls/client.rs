@@ -1,6 +1,5 @@
 //! Client side of TLS handshakes, for connections to other servers: direct TLS or STARTTLS.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,11 +114,10 @@ impl TlsClient {
             config.client_auth_cert_resolver = Arc::new(OwnCertificate(Arc::clone(&certificate.key)));
         }
         let alpn = target.alpn.map(|alpn| alpn.as_bytes().to_vec());
-        let session = ClientConnection::new_with_alpn(Arc::new(config), name.clone(), alpn.into_iter().collect());
-        let mut stream = Box::new(TlsClientStream::new(socket, session.map_err(TlsError::Protocol)?));
-        let mut received = 0;
-        let handshake = poll_fn(|cx| stream.poll_handshake(cx, &mut received));
-        timeout(self.handshake_timeout, handshake)
+        config.alpn_protocols = alpn.into_iter().collect();
+
+        let handshake = Box::pin(TlsClientStream::connect(socket, config, name.clone()));
+        let stream = timeout(self.handshake_timeout, handshake)
             .await
             .map_err(|_| TlsError::Timeout)??;
         let (info, certificate_error) = self.inspect(stream.session(), &name)?;

@@ -1,79 +1,62 @@
-//! An outgoing TLS connection. There are few of them, so rustls may buffer, unlike in [`TlsStream`](super::TlsStream).
+//! An outgoing TLS connection: tokio-rustls, adapted to the batch interface of [`Io`](crate::Io).
 
-use std::io::{self, BufRead, Read, Write};
+use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
-use rustls::ClientConnection;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rustls::{ClientConfig, ClientConnection};
+use rustls_pki_types::ServerName;
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client};
 
 use super::server::TlsError;
-use super::stream::Failure;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
 /// Most bytes accepted from a server during a handshake. Certificate chains seldom have 8 KiB.
 const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
-/// Size of reads whose data stays in rustls' buffers. rustls accepts no more at once.
-const SMALL_READ_BYTES: usize = 4 << 10;
 
 /// A TLS connection to a server.
 #[derive(Debug)]
-pub struct TlsClientStream {
-    socket: TcpStream,
-    session: ClientConnection,
-    unsent: WriteBuffer,
-    received_end: bool,
-    sent_close_notify: bool,
-}
+pub struct TlsClientStream(client::TlsStream<BufferedSocket>);
 
 impl TlsClientStream {
-    pub(super) fn new(socket: TcpStream, mut session: ClientConnection) -> Self {
-        // Its output is moved to `unsent` at once.
-        session.set_buffer_limit(None);
-        Self {
-            socket,
-            session,
+    pub(super) async fn connect(
+        socket: TcpStream,
+        config: ClientConfig,
+        name: ServerName<'static>,
+    ) -> Result<Box<Self>, TlsError> {
+        let socket = BufferedSocket {
+            tcp: socket,
             unsent: WriteBuffer::default(),
-            received_end: false,
-            sent_close_notify: false,
+            handshake_budget: Some(HANDSHAKE_BYTES_MAX),
+        };
+        let connector = TlsConnector::from(Arc::new(config));
+        match connector.connect(name, socket).into_fallible().await {
+            Ok(mut tls) => {
+                tls.get_mut().0.handshake_budget = None;
+                Ok(Box::new(Self(tls)))
+            }
+            Err((error, mut socket)) => {
+                // Send the alert if possible. Errors do not matter: the connection ends anyway.
+                let _ = socket.try_flush();
+                Err(handshake_error(error))
+            }
         }
     }
 
     pub(crate) fn socket(&self) -> &TcpStream {
-        &self.socket
+        &self.0.get_ref().0.tcp
     }
 
     pub(super) fn session(&self) -> &ClientConnection {
-        &self.session
+        self.0.get_ref().1
     }
 
     pub(crate) fn pending(&self) -> usize {
-        self.unsent.len()
-    }
-
-    /// Completes the handshake. `received` counts bytes over all calls.
-    pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>, received: &mut usize) -> Poll<Result<(), TlsError>> {
-        loop {
-            self.queue_records().map_err(TlsError::Socket)?;
-            ready!(self.poll_drain(cx)).map_err(TlsError::Socket)?;
-            if !self.session.is_handshaking() {
-                return Poll::Ready(Ok(()));
-            }
-            match ready!(self.poll_receive_small(cx)) {
-                Ok(0) => return Poll::Ready(Err(TlsError::HungUp)),
-                Ok(count) => *received += count,
-                Err(failure) => {
-                    // Send the alert if possible. Errors do not matter: the connection ends anyway.
-                    let _ = self.poll_drain(cx);
-                    return Poll::Ready(Err(failure.into()));
-                }
-            }
-            if *received > HANDSHAKE_BYTES_MAX {
-                return Poll::Ready(Err(TlsError::TooLarge));
-            }
-        }
+        self.0.get_ref().0.unsent.len()
     }
 
     pub(crate) fn poll_each(
@@ -82,137 +65,140 @@ impl TlsClientStream {
         budget: usize,
         mut take: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
-        let mut total = take_plaintext(&mut self.session, &mut take);
-        thread_buffers::incoming(|buffer| {
-            while total < budget && !self.received_end {
-                let read = self.poll_receive(cx, buffer, |session| total += take_plaintext(session, &mut take));
-                if !self.unsent.is_empty()
-                    && let Poll::Ready(Err(error)) = self.poll_drain(cx)
-                {
-                    return Poll::Ready(Err(error));
-                }
-                match read {
-                    Poll::Pending if total == 0 => return Poll::Pending,
-                    Poll::Pending => break,
-                    Poll::Ready(Err(failure)) => return Poll::Ready(Err(failure.into())),
-                    Poll::Ready(Ok(_)) => {}
-                }
+        let mut total = 0;
+        while total < budget {
+            let take_all = |bytes: &[u8]| {
+                take(bytes);
+                bytes.len()
+            };
+            match self.poll_chunk(cx, take_all)? {
+                Poll::Pending if total == 0 => return Poll::Pending,
+                Poll::Pending | Poll::Ready(0) => break,
+                Poll::Ready(count) => total += count,
             }
-            Poll::Ready(Ok(total))
-        })
+        }
+        Poll::Ready(Ok(total))
     }
 
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        loop {
-            match self.session.reader().read(into.initialize_unfilled()) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Poll::Ready(Err(error)),
-                Ok(count) => {
-                    into.advance(count);
-                    return Poll::Ready(Ok(()));
-                }
-            }
-            if self.received_end {
-                return Poll::Ready(Ok(()));
-            }
-            ready!(self.poll_receive_small(cx))?;
-        }
+        let copy = |bytes: &[u8]| {
+            let count = bytes.len().min(into.remaining());
+            into.put_slice(&bytes[..count]);
+            count
+        };
+        self.poll_chunk(cx, copy).map_ok(drop)
     }
 
-    fn poll_receive_small(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Failure>> {
-        thread_buffers::incoming(|buffer| self.poll_receive(cx, &mut buffer[..SMALL_READ_BYTES], |_| {}))
-    }
+    /// Passes the next plaintext to `take`, which returns how much it has consumed. Returns 0 at the end of the stream.
+    fn poll_chunk(&mut self, cx: &mut Context<'_>, take: impl FnOnce(&[u8]) -> usize) -> Poll<io::Result<usize>> {
+        let read = Pin::new(&mut self.0)
+            .poll_fill_buf(cx)
+            .map_ok(|bytes| if bytes.is_empty() { 0 } else { take(bytes) });
+        if let Poll::Ready(Ok(count)) = read {
+            Pin::new(&mut self.0).consume(count);
+        }
 
-    /// Reads once from the socket and returns the number of bytes; 0: the server has closed. rustls decrypts them in
-    /// steps, and needs `take` to make room after each.
-    fn poll_receive(
-        &mut self,
-        cx: &mut Context<'_>,
-        buffer: &mut [u8],
-        mut take: impl FnMut(&mut ClientConnection),
-    ) -> Poll<Result<usize, Failure>> {
-        let mut free = ReadBuf::new(buffer);
-        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut free)).map_err(Failure::Socket)?;
-        let mut incoming = free.filled();
-        let count = incoming.len();
-        while !incoming.is_empty() {
-            self.session.read_tls(&mut incoming).map_err(Failure::Socket)?;
-            let processed = self.session.process_new_packets();
-            self.queue_records().map_err(Failure::Socket)?;
-            self.received_end |= processed.map_err(Failure::Tls)?.peer_has_closed();
-            take(&mut self.session);
-            if self.received_end {
-                // rustls reads nothing after close_notify.
-                break;
-            }
+        // Reading can produce records, such as alerts.
+        if let Poll::Ready(Err(error)) = self.poll_drain(cx) {
+            return Poll::Ready(Err(error));
         }
-        self.received_end |= count == 0;
-        Poll::Ready(Ok(count))
-    }
 
-    /// Moves encrypted records from rustls to the output.
-    fn queue_records(&mut self) -> io::Result<()> {
-        let mut records = Vec::new();
-        while self.session.wants_write() {
-            self.session.write_tls(&mut records)?;
+        match read {
+            // Many servers omit close_notify. XMPP detects truncation by the missing closing tag.
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(0)),
+            other => other,
         }
-        if !records.is_empty() {
-            self.unsent.push(&records);
-        }
-        Ok(())
     }
 
     pub(crate) fn send(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        thread_buffers::outgoing(|buffers| {
-            render(&mut buffers.plain);
-            self.encrypt(&buffers.plain, &mut buffers.encrypted)?;
-            self.unsent.send(&self.socket, &buffers.encrypted)
-        })
+        self.queue(render)?;
+        self.0.get_mut().0.try_flush()
     }
 
     pub(crate) fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         thread_buffers::outgoing(|buffers| {
             render(&mut buffers.plain);
-            self.encrypt(&buffers.plain, &mut buffers.encrypted)?;
-            self.unsent.push(&buffers.encrypted);
-            Ok(())
+            // `BufferedSocket` accepts every write, so one poll encrypts the whole batch.
+            let mut cx = Context::from_waker(Waker::noop());
+            match Pin::new(&mut self.0).poll_write(&mut cx, &buffers.plain)? {
+                Poll::Ready(count) if count == buffers.plain.len() => Ok(()),
+                _ => Err(io::ErrorKind::WriteZero.into()),
+            }
         })
     }
 
-    fn encrypt(&mut self, plain: &[u8], encrypted: &mut Vec<u8>) -> io::Result<()> {
-        self.session.writer().write_all(plain)?;
-        encrypted.clear();
-        while self.session.wants_write() {
-            self.session.write_tls(encrypted)?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.unsent.poll_drain(&mut self.socket, cx)
+        Pin::new(&mut self.0).poll_flush(cx)
     }
 
     pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.sent_close_notify {
-            self.sent_close_notify = true;
-            self.session.send_close_notify();
-            self.queue_records()?;
-        }
-        ready!(self.poll_drain(cx))?;
-        Pin::new(&mut self.socket).poll_shutdown(cx)
+        Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }
 
-/// Passes all decrypted bytes to `take` and returns their number.
-fn take_plaintext(session: &mut ClientConnection, take: &mut impl FnMut(&[u8])) -> usize {
-    let mut total = 0;
-    let mut reader = session.reader();
-    // An error means that nothing is left for now.
-    while let Ok(bytes @ [_, ..]) = reader.fill_buf() {
-        let count = bytes.len();
-        take(bytes);
-        reader.consume(count);
-        total += count;
+fn handshake_error(error: io::Error) -> TlsError {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => TlsError::HungUp,
+        io::ErrorKind::QuotaExceeded => TlsError::TooLarge,
+        _ => error
+            .downcast::<rustls::Error>()
+            .map_or_else(TlsError::Socket, TlsError::Protocol),
     }
-    total
+}
+
+/// A socket that buffers all writes until it is flushed. Callers apply backpressure through `Io::pending`.
+#[derive(Debug)]
+struct BufferedSocket {
+    tcp: TcpStream,
+    unsent: WriteBuffer,
+    /// Bytes that the server may still send. `None` after the handshake.
+    handshake_budget: Option<usize>,
+}
+
+impl BufferedSocket {
+    /// Writes as much as the socket accepts without waiting.
+    fn try_flush(&mut self) -> io::Result<()> {
+        self.unsent.send(&self.tcp, &[])
+    }
+}
+
+impl AsyncRead for BufferedSocket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.tcp).poll_read(cx, into))?;
+        if let Some(budget) = &mut self.handshake_budget {
+            let count = into.filled().len() - before;
+            *budget = budget.checked_sub(count).ok_or(io::ErrorKind::QuotaExceeded)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for BufferedSocket {
+    fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.unsent.push(bytes);
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    /// Takes all records at once: after a TLS error, tokio-rustls makes only one write to send the alert.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        for slice in slices {
+            self.unsent.push(slice);
+        }
+        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { tcp, unsent, .. } = self.get_mut();
+        unsent.poll_drain(tcp, cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(cx))?;
+        Pin::new(&mut self.tcp).poll_shutdown(cx)
+    }
 }

@@ -215,3 +215,34 @@ async fn a_silent_server_costs_the_timeout() {
     let silent = in_time(client.connect(client_socket, target("example.org"))).await;
     assert!(matches!(silent, Err(TlsError::Timeout)));
 }
+
+#[tokio::test]
+async fn a_server_that_closes_during_the_handshake_has_hung_up() {
+    let (client_socket, mut server_socket) = socket_pair().await;
+    server_socket.shutdown().await.unwrap();
+    let client = client(TrustAnchors::default());
+    let result = in_time(client.connect(client_socket, target("example.org"))).await;
+    assert!(matches!(result, Err(TlsError::HungUp)), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_large_batch_is_queued_whole_and_close_notify_is_optional() {
+    let authority = authority();
+    let server = server(&authority, authority.pair(&["example.org"]));
+    let (connected, accepted) = connect(&client(authority.anchors()), &server, target("example.org")).await;
+    let mut near = connected.unwrap().io;
+    let (mut far, _) = accepted.unwrap();
+
+    let data = vec![7_u8; 200_000];
+    near.queue(|batch| batch.extend_from_slice(&data)).unwrap();
+    assert!(near.pending() > data.len());
+
+    let mut received = vec![0_u8; data.len()];
+    let (drained, read) = in_time(async { tokio::join!(near.drain(), far.read_exact(&mut received)) }).await;
+    drained.unwrap();
+    read.unwrap();
+    assert!(received == data);
+
+    drop(far);
+    assert_eq!(in_time(near.read(&mut received)).await.unwrap(), 0);
+}
