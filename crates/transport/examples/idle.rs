@@ -1,5 +1,7 @@
 //! Memory and CPU time of idle TLS connections: `cargo run --release -p transport --example idle [connections]`.
 //!
+//! Compares our own TLS stream with tokio-rustls, using the same rustls configuration.
+//!
 //! The server runs in a separate process, so that its memory can be measured alone. Each connection is counted after it
 //! has sent and received a message, while a task waits for more data.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
@@ -9,14 +11,16 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use transport::{
     CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate, Io, Listener,
     ListenerSettings, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
 };
 
+const TOKIO_RUSTLS: &str = "tokio-rustls";
 const MESSAGE: usize = 300;
 /// Timeout for a handshake.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,13 +34,16 @@ fn main() {
         .build()
         .unwrap();
     if first == "serve" {
-        runtime.block_on(serve());
+        runtime.block_on(serve(arguments.next().as_deref() == Some(TOKIO_RUSTLS)));
     } else {
-        runtime.block_on(measure(first.parse().unwrap()));
+        for stream in ["unbuffered", TOKIO_RUSTLS] {
+            println!("{stream}:");
+            runtime.block_on(measure(stream, first.parse().unwrap()));
+        }
     }
 }
 
-async fn serve() {
+async fn serve(uses_tokio_rustls: bool) {
     let folder = tempfile::tempdir().unwrap();
     let files = CertificateFolder::new(folder.path()).ensure("localhost").unwrap();
     let tls = TlsServer::new(
@@ -55,27 +62,49 @@ async fn serve() {
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), ListenerSettings::default(), limiter).unwrap();
     println!("{}", listener.local_addr());
     let echo = move |accepted: transport::Accepted| {
-        let tls = tls.clone();
-        tokio::spawn(async move {
-            let Ok((mut io, _info)) = Box::pin(tls.accept(accepted.socket)).await else {
-                return;
-            };
-            loop {
-                let mut received = Vec::new();
-                match poll_fn(|cx| io.poll_each(cx, 16 << 10, |bytes| received.extend_from_slice(bytes))).await {
-                    Ok(0) | Err(_) => return,
-                    Ok(_) => io.send(|batch| batch.extend_from_slice(&received)).unwrap(),
-                }
-                drop(received);
-                io.drain().await.unwrap();
-            }
-        });
+        if uses_tokio_rustls {
+            tokio::spawn(echo_tokio_rustls(tls.clone(), accepted.socket));
+        } else {
+            tokio::spawn(echo_unbuffered(tls.clone(), accepted.socket));
+        }
     };
     listener.serve(CancellationToken::new(), echo).await;
 }
 
-async fn measure(connections: usize) {
-    let mut server = Server::start();
+async fn echo_unbuffered(tls: TlsServer, socket: TcpStream) {
+    let Ok((mut io, _)) = Box::pin(tls.accept(socket)).await else {
+        return;
+    };
+    loop {
+        let mut received = Vec::new();
+        match poll_fn(|cx| io.poll_each(cx, 16 << 10, |bytes| received.extend_from_slice(bytes))).await {
+            Ok(0) | Err(_) => return,
+            Ok(_) => io.send(|batch| batch.extend_from_slice(&received)).unwrap(),
+        }
+        drop(received);
+        io.drain().await.unwrap();
+    }
+}
+
+async fn echo_tokio_rustls(tls: TlsServer, socket: TcpStream) {
+    let acceptor = TlsAcceptor::from(tls.config().clone());
+    let handshake = Box::pin(acceptor.accept(socket));
+    let Ok(mut stream) = handshake.await.map(Box::new) else {
+        return;
+    };
+    loop {
+        let received = match stream.fill_buf().await {
+            Ok([]) | Err(_) => return,
+            Ok(bytes) => bytes.to_vec(),
+        };
+        stream.consume(received.len());
+        stream.write_all(&received).await.unwrap();
+        stream.flush().await.unwrap();
+    }
+}
+
+async fn measure(stream: &str, connections: usize) {
+    let mut server = Server::start(stream);
     let client = client();
     // The first connection allocates what is shared by all, so it is not measured.
     let mut clients = vec![connect(&client, &server.address).await];
@@ -124,10 +153,10 @@ struct Server {
 }
 
 impl Server {
-    fn start() -> Self {
+    fn start(stream: &str) -> Self {
         let program = std::env::current_exe().unwrap();
         let mut child = Command::new(program)
-            .arg("serve")
+            .args(["serve", stream])
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
