@@ -63,7 +63,7 @@ impl Exchange {
     }
 
     pub(crate) fn is_known_address(&self, target: Target) -> bool {
-        let now = self.inner.clock.now_micros();
+        let now = self.inner.clock.now();
         self.inner
             .lockout
             .is_known_address(target, self.connection.address, now)
@@ -97,8 +97,8 @@ impl Exchange {
         found: FoundAccount,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
-        let now = self.inner.clock.now_micros();
-        let is_locked = found.login.is_locked(storage::time(now));
+        let now = self.inner.clock.now();
+        let is_locked = found.login.is_locked(now);
         if found.login.young_until.is_none() && !is_locked {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }

@@ -156,14 +156,14 @@ impl Authenticator {
     /// Addresses that are blocked or delayed after failed logins, in their order.
     #[must_use]
     pub fn limited_sources(&self) -> Vec<LimitedSource> {
-        let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
+        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.inner.lockout.limited_sources(now, &settings)
     }
 
     /// An address (IPv6: the start of its /64) that has flooded this node with login attempts in the last 10 minutes.
     #[must_use]
     pub fn flooding_address(&self) -> Option<IpAddr> {
-        self.inner.lockout.flooding_address(self.inner.clock.now_micros())
+        self.inner.lockout.flooding_address(self.inner.clock.now())
     }
 
     /// Forgets the failed logins that this node has counted from an address (for IPv6: from its /64), or all. The shared
@@ -288,7 +288,7 @@ impl Authenticator {
             source: LoginSource::new(LoginKind::Xmpp, address),
             target: self.inner.lockout.target("", "\0registration"),
         };
-        self.inner.lockout.mark_logged(attempt, self.inner.clock.now_micros())
+        self.inner.lockout.mark_logged(attempt, self.inner.clock.now())
     }
 
     /// Starts an exchange with a token: SASL2 with `<fast/>`.
@@ -333,7 +333,7 @@ impl Authenticator {
     /// Returns `true` if logins of this kind from this address have failed for too many accounts.
     #[must_use]
     pub fn is_address_blocked(&self, kind: LoginKind, address: IpAddr) -> bool {
-        let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
+        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.inner
             .lockout
             .is_address_blocked(LoginSource::new(kind, address), now, &settings)
@@ -351,7 +351,7 @@ impl Authenticator {
             source: LoginSource::new(kind, address),
             target: inner.lockout.target(host, name),
         };
-        let (now, settings) = (inner.clock.now_micros(), inner.settings.load());
+        let (now, settings) = (inner.clock.now(), inner.settings.load());
         let alarm = inner
             .lockout
             .record_failure(attempt, None, Guess::Secret(name), now, &settings);

@@ -11,7 +11,7 @@ impl Authenticator {
     #[crate::boxed]
     pub async fn admit_component(&self, domain: &str, peer: SocketAddr, is_right: bool) -> bool {
         let (inner, settings) = (&self.inner, self.settings());
-        let (lockout, now) = (&inner.lockout, || inner.clock.now_micros());
+        let (lockout, now) = (&inner.lockout, || inner.clock.now());
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, peer.ip()),
             // No account has an empty name.

@@ -66,7 +66,7 @@ impl Inner {
             source: LoginSource::new(connection.kind, connection.address),
             target: self.lockout.target(&connection.host, name),
         };
-        if !self.lockout.mark_logged(attempt, self.clock.now_micros()) {
+        if !self.lockout.mark_logged(attempt, self.clock.now()) {
             return;
         }
         // Anything else may be a password that was typed into the wrong field.

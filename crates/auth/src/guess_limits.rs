@@ -61,7 +61,7 @@ impl Exchange {
         let left = || {
             inner
                 .lockout
-                .guesses_left(attempt, inner.clock.now_micros(), &inner.settings.load()) as usize
+                .guesses_left(attempt, inner.clock.now(), &inner.settings.load()) as usize
         };
         let was_over_limit = left() == 0;
         self.wait_for_turn(lookup).await?;
@@ -105,7 +105,7 @@ impl Exchange {
 
     /// Fails if the account is blocked for the client's address.
     pub(crate) fn check_block(&self, lookup: &AccountLookup) -> Result<(), Failure> {
-        let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
+        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
             self.report(lookup, LoginFailure::Blocked);
             FAILED_ACCOUNTS.count_refusal();
@@ -118,7 +118,7 @@ impl Exchange {
     /// Delays the check of a password if the account was guessed at from the client's address; otherwise returns at
     /// once.
     async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<(), Failure> {
-        let now = self.inner.clock.now_micros();
+        let now = self.inner.clock.now();
         let turn = self
             .inner
             .lockout
@@ -138,7 +138,7 @@ impl Exchange {
 
     /// The same, with the reason that administrators see.
     pub(crate) fn fail_because(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
-        let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
+        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.report(lookup, reason);
         let (attempt, address) = (self.attempt(lookup), self.connection.address);
         let account = lookup.found.as_ref().map(|found| found.login.account);

@@ -113,7 +113,7 @@ impl Authenticator {
         let mut permit = None;
         if entry.has(Barrier::AddressBudget) && !is_exempt(source, &self.settings()) {
             let Ok(taken) = self.inner.pending.try_take((entry, client_network(address)), 1) else {
-                self.inner.lockout.note_flood(source, self.inner.clock.now_micros());
+                self.inner.lockout.note_flood(source, self.inner.clock.now());
                 return Err(Denial::Busy);
             };
             permit = Some(taken);

@@ -1,5 +1,6 @@
 //! Failed logins from one source, and their exchange between nodes that have the same accounts.
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::LoginSource;
@@ -10,8 +11,8 @@ pub trait SharedFailures: Send + Sync + 'static {
     /// Failed logins from a source. Empty if there are none.
     fn failures(&self, source: LoginSource) -> SourceFailures;
 
-    /// All failed logins, each with the end of its time window in microseconds since 1970.
-    fn all(&self) -> Vec<(LoginSource, SourceFailures, i64)>;
+    /// All failed logins, each with the end of its time window.
+    fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)>;
 
     /// Records a login on this node.
     fn record(&self, login: CountedLogin);
@@ -26,8 +27,8 @@ pub struct CountedLogin {
     pub target: u64,
     /// Result of the login.
     pub outcome: Outcome,
-    /// End of the time window, in microseconds since 1970. Counts that exist keep their earlier end.
-    pub until_micros: i64,
+    /// End of the time window. Counts that exist keep their earlier end.
+    pub until: Timestamp,
 }
 
 /// Result of a login, as it is counted.

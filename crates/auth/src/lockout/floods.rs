@@ -1,28 +1,31 @@
 //! Floods: failures that cost work but are no new guesses, such as one wrong password repeated in a loop.
 
 use std::net::IpAddr;
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 use super::{Attempt, Lockout, LoginSource, is_exempt};
 use crate::Settings;
 
-/// Failures at one account within [`WINDOW_MICROS`] are a flood from this many times `failures_per_account`.
+/// Failures at one account within [`WINDOW`] are a flood from this many times `failures_per_account`.
 const FLOOD_FACTOR: u32 = 3;
-const WINDOW_MICROS: i64 = 60 * 1_000_000;
+const WINDOW: Duration = Duration::from_secs(60);
 /// Time for which a flood is throttled and reported.
-const FLOOD_MICROS: i64 = 10 * WINDOW_MICROS;
+const FLOOD_TIME: Duration = Duration::from_secs(600);
 
 impl Lockout {
     /// Counts a wrong secret, whether or not it was tried before.
-    pub(crate) fn charge_failure(&self, attempt: Attempt, now: i64, settings: &Settings) {
+    pub(crate) fn charge_failure(&self, attempt: Attempt, now: Timestamp, settings: &Settings) {
         let mut memory = self.memory.lock();
-        let failures = memory.recent.entry(attempt, now, now + WINDOW_MICROS);
+        let failures = memory.recent.entry(attempt, now, now + WINDOW);
         *failures = failures.saturating_add(1);
         if *failures != threshold(settings) {
             return;
         }
         memory
             .recent
-            .replace(attempt, threshold(settings), now, now + FLOOD_MICROS);
+            .replace(attempt, threshold(settings), now, now + FLOOD_TIME);
         drop(memory);
         if !is_exempt(attempt.source, settings) {
             self.note_flood(attempt.source, now);
@@ -30,7 +33,7 @@ impl Lockout {
     }
 
     /// Number of further guesses at the account from this address before they are delayed.
-    pub(crate) fn guesses_left(&self, attempt: Attempt, now: i64, settings: &Settings) -> u32 {
+    pub(crate) fn guesses_left(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> u32 {
         if self.is_flooded(attempt, now, settings) {
             return 0;
         }
@@ -39,7 +42,7 @@ impl Lockout {
             .saturating_sub(self.counts(attempt, now).guesses)
     }
 
-    pub(super) fn is_flooded(&self, attempt: Attempt, now: i64, settings: &Settings) -> bool {
+    pub(super) fn is_flooded(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> bool {
         let memory = self.memory.lock();
         memory
             .recent
@@ -48,10 +51,10 @@ impl Lockout {
     }
 
     /// Reports an address to administrators.
-    pub(crate) fn note_flood(&self, source: LoginSource, now: i64) {
+    pub(crate) fn note_flood(&self, source: LoginSource, now: Timestamp) {
         let mut memory = self.memory.lock();
         let is_new = memory.floods.get(&source, now).is_none();
-        memory.floods.replace(source, (), now, now + FLOOD_MICROS);
+        memory.floods.replace(source, (), now, now + FLOOD_TIME);
         drop(memory);
         if is_new {
             tracing::warn!(target: "auth", address = %source.network, login = %source.kind, "login flood; attempts from this address are throttled");
@@ -59,7 +62,7 @@ impl Lockout {
     }
 
     /// The address of the most recent flood.
-    pub(crate) fn flooding_address(&self, now: i64) -> Option<IpAddr> {
+    pub(crate) fn flooding_address(&self, now: Timestamp) -> Option<IpAddr> {
         let floods = self.memory.lock().floods.to_vec(now);
         let (source, (), _) = floods.into_iter().max_by_key(|(_, (), until)| *until)?;
         Some(source.network)

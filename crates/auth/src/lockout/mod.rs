@@ -41,6 +41,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::sasl::scram::Hash;
@@ -56,14 +57,14 @@ use table::Table;
 const SOURCES_MAX: usize = 16_384;
 /// Maximum number of known addresses of all accounts, a few megabytes.
 const KNOWN_ADDRESSES_MAX: usize = 65_536;
-/// Time without a login after which an address is no longer known to an account, in microseconds.
-const KNOWN_ADDRESS_MICROS: i64 = 30 * 24 * 3_600 * 1_000_000;
+/// Time without a login after which an address is no longer known to an account.
+const KNOWN_ADDRESS_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Delay that each further guess adds to the tries at an account.
 const DELAY_STEP: Duration = Duration::from_millis(500);
 /// Tries at one account that may wait for their turn. Further ones are refused.
-const TURNS_MAX: i64 = 3;
-/// Failures at one account from one address are logged once in this interval, in microseconds.
-const LOG_INTERVAL_MICROS: i64 = 10 * 1_000_000;
+const TURNS_MAX: u32 = 3;
+/// Failures at one account from one address are logged once in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// An account is blocked for an address after this many times `failures_per_account`.
 const BLOCK_FACTOR: u32 = 10;
 /// Accounts that are moving in are excused up to this many times `failures_per_address`.
@@ -121,7 +122,7 @@ pub(crate) struct Lockout {
 struct Memory {
     sources: Table<LoginSource, SourceFailures>,
     /// Time at which the last turn at an account ends, while others wait.
-    turns: Table<Attempt, i64>,
+    turns: Table<Attempt, Timestamp>,
     /// Number of recent failures, including repeats.
     recent: Table<Attempt, u32>,
     floods: Table<LoginSource, ()>,
@@ -152,8 +153,8 @@ pub struct LimitedSource {
     pub accounts: u32,
     /// Accounts at which tries from this address are delayed or blocked, with the number of different guesses.
     pub guessed: Vec<(AccountId, u32)>,
-    /// End of the limits, in microseconds since 1970.
-    pub until: i64,
+    /// End of the limits.
+    pub until: Timestamp,
 }
 
 /// The higher counts of this node and of all nodes together.
@@ -203,7 +204,7 @@ impl Lockout {
     }
 
     /// Returns `true` if the address had failures at too many accounts.
-    pub(crate) fn is_address_blocked(&self, source: LoginSource, now: i64, settings: &Settings) -> bool {
+    pub(crate) fn is_address_blocked(&self, source: LoginSource, now: Timestamp, settings: &Settings) -> bool {
         let here = self
             .memory
             .lock()
@@ -215,7 +216,7 @@ impl Lockout {
     }
 
     /// Returns `true` if the account is blocked for this address.
-    pub(crate) fn is_blocked(&self, attempt: Attempt, now: i64, settings: &Settings) -> bool {
+    pub(crate) fn is_blocked(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> bool {
         let Counts { accounts, guesses } = self.counts(attempt, now);
         let is_over_limit = accounts >= settings.failures_per_address
             || guesses >= settings.failures_per_account.saturating_mul(BLOCK_FACTOR);
@@ -225,14 +226,14 @@ impl Lockout {
     }
 
     /// Returns `true` if the account had a successful login from this address before.
-    pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: i64) -> bool {
+    pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: Timestamp) -> bool {
         let known = (target, client_network(address));
         self.memory.lock().known_addresses.get(&known, now).is_some()
     }
 
     /// Reserves the next turn at an account. Returns the delay until then: zero, unless the account was guessed at from
     /// this address. `None`: too many others wait.
-    pub(crate) fn reserve_turn(&self, attempt: Attempt, now: i64, settings: &Settings) -> Option<Duration> {
+    pub(crate) fn reserve_turn(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> Option<Duration> {
         let guesses = self.counts(attempt, now).guesses;
         let excess = guesses.saturating_add(1).saturating_sub(settings.failures_per_account);
         let excess = excess.max(u32::from(self.is_flooded(attempt, now, settings)));
@@ -240,15 +241,14 @@ impl Lockout {
         if delay.is_zero() {
             return Some(delay);
         }
-        let delay = micros(delay);
         let mut memory = self.memory.lock();
         let begins = memory.turns.get(&attempt, now).copied().unwrap_or(now);
-        if begins - now >= delay * TURNS_MAX {
+        if begins >= now + delay * TURNS_MAX {
             return None;
         }
         let turn = begins + delay;
         memory.turns.replace(attempt, turn, now, turn);
-        Some(Duration::from_micros(u64::try_from(turn - now).unwrap_or(0)))
+        Some(Duration::try_from(turn.duration_since(now)).unwrap_or_default())
     }
 
     /// Counts a failed login. `account` is `None` if there is no such account.
@@ -257,7 +257,7 @@ impl Lockout {
         attempt: Attempt,
         account: Option<AccountId>,
         guess: Guess<'_>,
-        now: i64,
+        now: Timestamp,
         settings: &Settings,
     ) -> Alarm {
         self.record_failed_login(attempt, (account, false), guess, now, settings)
@@ -269,7 +269,7 @@ impl Lockout {
         attempt: Attempt,
         (account, is_moving_in): (Option<AccountId>, bool),
         guess: Guess<'_>,
-        now: i64,
+        now: Timestamp,
         settings: &Settings,
     ) -> Alarm {
         let users = self.memory.lock().known_users.get(&attempt.source, now).copied();
@@ -285,12 +285,12 @@ impl Lockout {
                 guess: self.hash_of_guess(attempt.target, guess),
                 excuses,
             },
-            until_micros: now.saturating_add(micros(settings.failure_window)),
+            until: storage::later(now, settings.failure_window),
         };
         let mut shared = self.shared(attempt.source);
         let (before, after) = {
             let mut memory = self.memory.lock();
-            let here = memory.sources.entry(attempt.source, now, login.until_micros);
+            let here = memory.sources.entry(attempt.source, now, login.until);
             let before = Counts::of([here, &shared], attempt.target);
             here.count(&login);
             shared.count(&login);
@@ -306,7 +306,7 @@ impl Lockout {
     }
 
     /// Counts a known user for an address, once. Call it before [`Self::record_success`].
-    pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: i64) {
+    pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: Timestamp) {
         // Only chat clients keep trying an old password.
         if source.kind != LoginKind::Xmpp {
             return;
@@ -314,7 +314,7 @@ impl Lockout {
         let mut memory = self.memory.lock();
         let is_new = memory.known_addresses.get(&(target, source.network), now).is_none();
         let users = memory.known_users.get(&source, now).copied().unwrap_or(0);
-        let until = now.saturating_add(KNOWN_ADDRESS_MICROS);
+        let until = storage::later(now, KNOWN_ADDRESS_LIFETIME);
         memory
             .known_users
             .replace(source, users.saturating_add(is_new.into()), now, until);
@@ -323,13 +323,13 @@ impl Lockout {
     /// Records a successful login. Removes this address's failures at the same account: they were typing errors.
     /// Failures at other accounts stay; otherwise attackers could reset their count by logging in to an account of their
     /// own.
-    pub(crate) fn record_success(&self, attempt: Attempt, now: i64) {
+    pub(crate) fn record_success(&self, attempt: Attempt, now: Timestamp) {
         let Attempt { source, target } = attempt;
         let login = CountedLogin {
             source,
             target: target.0,
             outcome: Outcome::Success,
-            until_micros: now,
+            until: now,
         };
         let mut memory = self.memory.lock();
         if let Some(failures) = memory.sources.get_mut(&source, now) {
@@ -339,7 +339,7 @@ impl Lockout {
             (target, source.network),
             (),
             now,
-            now.saturating_add(KNOWN_ADDRESS_MICROS),
+            storage::later(now, KNOWN_ADDRESS_LIFETIME),
         );
         drop(memory);
         // If the other nodes count no failures at this account, there is nothing to remove.
@@ -349,8 +349,8 @@ impl Lockout {
     }
 
     /// All addresses that are blocked, flooding, or delayed at some account.
-    pub(crate) fn limited_sources(&self, now: i64, settings: &Settings) -> Vec<LimitedSource> {
-        let mut all: BTreeMap<LoginSource, (SourceFailures, i64)> = BTreeMap::new();
+    pub(crate) fn limited_sources(&self, now: Timestamp, settings: &Settings) -> Vec<LimitedSource> {
+        let mut all: BTreeMap<LoginSource, (SourceFailures, Timestamp)> = BTreeMap::new();
         let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
         let here = self.memory.lock().sources.to_vec(now);
         for (source, failures, until) in shared.into_iter().chain(here) {
@@ -382,11 +382,11 @@ impl Lockout {
     }
 
     /// Returns `true` if a failure is to be logged, and counts it as logged.
-    pub(crate) fn mark_logged(&self, attempt: Attempt, now: i64) -> bool {
+    pub(crate) fn mark_logged(&self, attempt: Attempt, now: Timestamp) -> bool {
         let mut memory = self.memory.lock();
         let is_new = memory.logged.get(&attempt, now).is_none();
         if is_new {
-            let until = now.saturating_add(LOG_INTERVAL_MICROS);
+            let until = storage::later(now, LOG_INTERVAL);
             memory.logged.replace(attempt, (), now, until);
         }
         is_new
@@ -403,7 +403,7 @@ impl Lockout {
         memory.turns.retain(|attempt| is_kept(&attempt.source));
     }
 
-    fn counts(&self, attempt: Attempt, now: i64) -> Counts {
+    fn counts(&self, attempt: Attempt, now: Timestamp) -> Counts {
         let shared = self.shared(attempt.source);
         let none = SourceFailures::default();
         let memory = self.memory.lock();
@@ -449,10 +449,6 @@ pub(crate) fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
         .iter()
         .chain(&settings.trusted_networks)
         .any(covers)
-}
-
-pub(crate) fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -2,20 +2,23 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::time::Duration;
 
-/// Minimum interval between searches of a full table for expired entries, in microseconds.
-const SWEEP_INTERVAL_MICROS: i64 = 1_000_000;
+use jiff::Timestamp;
+
+/// Minimum interval between searches of a full table for expired entries.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds at most `capacity` entries, each with its own expiry time.
 pub(super) struct Table<K, V> {
     entries: HashMap<K, Entry<V>, foldhash::quality::RandomState>,
     capacity: usize,
-    swept_at: i64,
+    swept_at: Timestamp,
 }
 
 struct Entry<V> {
     value: V,
-    expires_at: i64,
+    expires_at: Timestamp,
 }
 
 impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
@@ -23,7 +26,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
         Self {
             entries: HashMap::default(),
             capacity,
-            swept_at: i64::MIN,
+            swept_at: Timestamp::MIN,
         }
     }
 
@@ -32,14 +35,14 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
         self.entries.len()
     }
 
-    pub(super) fn get(&self, key: &K, now: i64) -> Option<&V> {
+    pub(super) fn get(&self, key: &K, now: Timestamp) -> Option<&V> {
         self.entries
             .get(key)
             .filter(|entry| entry.is_valid(now))
             .map(|entry| &entry.value)
     }
 
-    pub(super) fn get_mut(&mut self, key: &K, now: i64) -> Option<&mut V> {
+    pub(super) fn get_mut(&mut self, key: &K, now: Timestamp) -> Option<&mut V> {
         self.entries
             .get_mut(key)
             .filter(|entry| entry.is_valid(now))
@@ -47,7 +50,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
     }
 
     /// The entry, created if missing. An existing entry keeps its expiry time.
-    pub(super) fn entry(&mut self, key: K, now: i64, expires_at: i64) -> &mut V {
+    pub(super) fn entry(&mut self, key: K, now: Timestamp, expires_at: Timestamp) -> &mut V {
         if self.get(&key, now).is_none() {
             self.replace(key, V::default(), now, expires_at);
         }
@@ -59,7 +62,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
     }
 
     /// Inserts or overwrites an entry, with a new expiry time.
-    pub(super) fn replace(&mut self, key: K, value: V, now: i64, expires_at: i64) {
+    pub(super) fn replace(&mut self, key: K, value: V, now: Timestamp, expires_at: Timestamp) {
         if self.entries.len() >= self.capacity && !self.entries.contains_key(&key) {
             self.make_room(now);
         }
@@ -67,7 +70,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
     }
 
     /// All entries that have not expired, each with its expiry time.
-    pub(super) fn to_vec(&self, now: i64) -> Vec<(K, V, i64)>
+    pub(super) fn to_vec(&self, now: Timestamp) -> Vec<(K, V, Timestamp)>
     where
         V: Clone,
     {
@@ -84,8 +87,8 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
 
     /// Removes expired entries. If there are none, removes an arbitrary entry; the random hash order makes the choice
     /// unpredictable.
-    fn make_room(&mut self, now: i64) {
-        if now >= self.swept_at.saturating_add(SWEEP_INTERVAL_MICROS) {
+    fn make_room(&mut self, now: Timestamp) {
+        if now >= self.swept_at + SWEEP_INTERVAL {
             self.swept_at = now;
             self.entries.retain(|_, entry| entry.is_valid(now));
         }
@@ -98,42 +101,44 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
 }
 
 impl<V> Entry<V> {
-    fn is_valid(&self, now: i64) -> bool {
+    fn is_valid(&self, now: Timestamp) -> bool {
         now < self.expires_at
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use storage::time;
+
     use super::*;
 
     #[test]
     fn entries_expire_and_can_be_created_again() {
         let mut table: Table<u32, u32> = Table::new(10);
-        *table.entry(1, 0, 100) += 1;
-        *table.entry(1, 50, 150) += 1;
-        assert_eq!(table.get(&1, 99), Some(&2));
+        *table.entry(1, time(0), time(100)) += 1;
+        *table.entry(1, time(50), time(150)) += 1;
+        assert_eq!(table.get(&1, time(99)), Some(&2));
         assert_eq!(
-            table.get(&1, 100),
+            table.get(&1, time(100)),
             None,
             "the second failure did not change the expiry time"
         );
-        *table.entry(1, 100, 200) += 1;
-        assert_eq!(table.get(&1, 199), Some(&1));
+        *table.entry(1, time(100), time(200)) += 1;
+        assert_eq!(table.get(&1, time(199)), Some(&1));
     }
 
     #[test]
     fn a_full_table_removes_expired_entries_first_and_never_grows() {
         let mut table: Table<u32, u32> = Table::new(100);
         for key in 0..100 {
-            table.replace(key, key, 0, if key < 50 { 10 } else { 1_000_000_000 });
+            table.replace(key, key, time(0), time(if key < 50 { 10 } else { 1_000_000_000 }));
         }
-        table.replace(100, 100, 20, 1_000_000_000);
+        table.replace(100, 100, time(20), time(1_000_000_000));
         assert_eq!(table.entries.len(), 51);
         for key in 101..10_000 {
-            table.replace(key, key, 20, 1_000_000_000);
+            table.replace(key, key, time(20), time(1_000_000_000));
         }
         assert_eq!(table.entries.len(), 100);
-        assert_eq!(table.get(&9_999, 20), Some(&9_999));
+        assert_eq!(table.get(&9_999, time(20)), Some(&9_999));
     }
 }

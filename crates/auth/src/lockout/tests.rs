@@ -2,12 +2,12 @@
 
 use super::*;
 
-const HOUR: i64 = 3_600 * 1_000_000;
+const HOUR: Duration = Duration::from_secs(3_600);
 
 struct World {
     lockout: Lockout,
     settings: Settings,
-    now: i64,
+    now: Timestamp,
 }
 
 impl World {
@@ -15,7 +15,7 @@ impl World {
         Self {
             lockout: Lockout::new(b"secret".to_vec()),
             settings: Settings::default(),
-            now: 1_000,
+            now: storage::time(1_000),
         }
     }
 
@@ -126,9 +126,9 @@ fn the_twentieth_account_raises_one_alarm_and_the_block_ends_with_the_hour() {
         let alarm = world.guess(&format!("user{account}"), "192.0.2.1", "guess");
         assert_eq!(alarm.is_address_blocked, account == 20, "{account}");
     }
-    world.now += HOUR - 1;
+    world.now += HOUR - Duration::from_micros(1);
     assert!(world.is_blocked("juliet", "192.0.2.1"));
-    world.now += 1;
+    world.now += Duration::from_micros(1);
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
 }
 
@@ -152,7 +152,7 @@ fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
     // Tries take turns, and few may wait.
     let turns = [(); 5].map(|()| world.turn("juliet", "192.0.2.1"));
     assert_eq!(turns, [Some(500), Some(1_000), Some(1_500), None, None]);
-    world.now += 1_500_000;
+    world.now += Duration::from_millis(1_500);
     assert_eq!(world.turn("juliet", "192.0.2.1"), Some(500));
     for (name, from) in [("juliet", "192.0.2.2"), ("romeo", "192.0.2.1")] {
         assert_eq!(world.turn(name, from), Some(0), "{name} from {from}");
@@ -160,7 +160,7 @@ fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
 
     world.guess_passwords(89, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
-    world.now += 60_000_000;
+    world.now += Duration::from_secs(60);
     assert_eq!(world.turn("juliet", "192.0.2.1"), Some(5_000), "the longest delay");
     world.guess_passwords(100, "juliet", "192.0.2.1");
     assert!(world.is_blocked("juliet", "192.0.2.1"));
@@ -287,11 +287,11 @@ impl SharedFailures for SharedCounts {
         self.0.lock().get(&source).cloned().unwrap_or_default()
     }
 
-    fn all(&self) -> Vec<(LoginSource, SourceFailures, i64)> {
+    fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)> {
         let sources = self.0.lock();
         let with_end = sources
             .iter()
-            .map(|(source, failures)| (*source, failures.clone(), HOUR));
+            .map(|(source, failures)| (*source, failures.clone(), Timestamp::UNIX_EPOCH + HOUR));
         with_end.collect()
     }
 

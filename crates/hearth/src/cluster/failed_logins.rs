@@ -8,6 +8,7 @@ use cluster::{
     CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
 };
 use futures_util::future::join_all;
+use jiff::Timestamp;
 use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{StaticText, counted};
@@ -104,10 +105,16 @@ impl SharedFailures for SharedCounter {
         self.failures.get(&source).unwrap_or_default()
     }
 
-    fn all(&self) -> Vec<(LoginSource, SourceFailures, i64)> {
+    fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)> {
         let entries = self.failures.entries().into_iter();
         entries
-            .map(|(source, cached)| (source, cached.value, cached.until_micros.unwrap_or(i64::MAX)))
+            .map(|(source, cached)| {
+                (
+                    source,
+                    cached.value,
+                    cached.until_micros.map_or(Timestamp::MAX, storage::time),
+                )
+            })
             .collect()
     }
 
@@ -141,7 +148,7 @@ async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedL
         // The time window starts with the first failure; later ones do not extend it.
         let until = held
             .and_then(|held| held.until_micros)
-            .or_else(|| logins.iter().map(|login| login.until_micros).max());
+            .or_else(|| logins.iter().map(|login| login.until.as_microsecond()).max());
         (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::ForEver, Ttl::Until)))
     };
     if let Err(error) = failures.update(source, change).await {

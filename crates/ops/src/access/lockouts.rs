@@ -198,7 +198,7 @@ impl Lockout {
             is_blocked: limited.is_blocked,
             accounts: limited.accounts,
             guessed: guessed.collect(),
-            until: time(limited.until),
+            until: limited.until,
         }
     }
 }
