@@ -409,19 +409,13 @@ fn certificate_facts(details: CertificateDetails) -> CertificateFacts {
 }
 
 fn revocation_list(details: RevocationListDetails) -> RevocationListInfo {
-    let timestamp = |secs: i64| ops::time(secs.saturating_mul(1_000_000));
     let latest = details.latest.into_iter();
     RevocationListInfo {
         issuer: details.issuer,
-        issued_at: timestamp(details.issued_at),
-        next_at: details.next_at.map(timestamp),
+        issued_at: details.issued_at,
+        next_at: details.next_at,
         certificates: details.certificates as u64,
-        latest: latest
-            .map(|(serial, at)| RevokedCertificate {
-                serial,
-                at: timestamp(at),
-            })
-            .collect(),
+        latest: latest.map(|(serial, at)| RevokedCertificate { serial, at }).collect(),
     }
 }
 
