@@ -7,7 +7,7 @@ use storage::{AccountId, FileRoom, StorageError};
 
 use crate::{Files, PATH, name, percent_encoded, token::Permission};
 
-/// Time in which an upload must begin, in microseconds (XEP-0363 §8 recommends 300 s).
+/// Time in which an upload must begin (XEP-0363 §8 recommends 300 s).
 pub(crate) const SLOT_TIME: Duration = Duration::from_mins(5);
 /// Longest media type, in bytes.
 const TYPE_BYTES_MAX: usize = 200;
@@ -111,7 +111,7 @@ impl Files {
             account: account.get(),
             bytes: request.bytes,
             media_type,
-            expires_at: (storage.now() + SLOT_TIME).as_microsecond(),
+            expires_at: storage.now() + SLOT_TIME,
         };
         let (url, domain) = (&self.inner.public_url, request.domain);
         let (put, get) = match request.page_origin {

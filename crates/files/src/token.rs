@@ -2,6 +2,7 @@
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Length of the signature in bytes.
@@ -18,8 +19,9 @@ pub(crate) struct Permission {
     pub(crate) bytes: u64,
     /// Media type; empty if the client did not name one.
     pub(crate) media_type: String,
-    /// Time until which the upload must begin, in microseconds since 1970.
-    pub(crate) expires_at: i64,
+    /// Time until which the upload must begin.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    pub(crate) expires_at: Timestamp,
 }
 
 impl Permission {
@@ -64,7 +66,7 @@ mod tests {
             account: 5,
             bytes: 23_456,
             media_type: "image/jpeg".to_owned(),
-            expires_at: 1_000_000,
+            expires_at: storage::time(1_000_000),
         };
         let token = permission.sign(&KEY, "id", "cat.jpg");
         assert_eq!(Permission::read(&token, &KEY, "id", "cat.jpg"), Some(permission));
@@ -87,7 +89,7 @@ mod tests {
             account: 5,
             bytes: 1,
             media_type: String::new(),
-            expires_at: 1,
+            expires_at: storage::time(1),
         };
         let token = URL_SAFE_NO_PAD
             .decode(permission.sign(&KEY, "id", "a"))

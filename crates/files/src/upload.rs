@@ -141,7 +141,7 @@ impl Files {
         let permission = Permission::read(request.permission, &key, request.id, request.name);
         let permission = permission.ok_or(UploadError::Permission)?;
         let now = self.inner.storage.now();
-        if storage::time(permission.expires_at) <= now {
+        if permission.expires_at <= now {
             return Err(UploadError::Permission);
         }
         // The account may have been locked after it got the slot.
