@@ -80,7 +80,7 @@ fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
             Proof::Certificate => DomainProof::Certificate,
             Proof::Dialback => DomainProof::Dialback,
         }),
-        since: connection.since.map(ops::time),
+        since: connection.since,
         // The operation adds these.
         stanzas_to_strangers: 0,
         limits_hit: 0,

@@ -34,6 +34,7 @@ mod verification;
 
 use std::{sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use protocol::{ns, stream::Limits, xep::Xep};
 use router::Router;
 use serde::{Deserialize, Serialize};
@@ -203,8 +204,8 @@ impl Server {
         self.settings.load().allows(domain) && !self.router.blocklist().refuses_domain(domain)
     }
 
-    /// Current time, in microseconds since 1970.
-    fn now_micros(&self) -> i64 {
-        self.router.storage().now_micros()
+    /// Current time.
+    fn now(&self) -> Timestamp {
+        self.router.storage().now()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{DomainName, Proof, Server};
@@ -30,8 +31,9 @@ pub struct RemoteConnection {
     pub is_encrypted: bool,
     /// Proof of the sender's domain.
     pub proof: Option<Proof>,
-    /// Time at which the stream was opened, in microseconds since 1970; `None`: there is none.
-    pub since: Option<i64>,
+    /// Time at which the stream was opened; `None`: there is none.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
+    pub since: Option<Timestamp>,
     /// Number of stanzas that wait.
     pub waiting: usize,
     /// Reason of the last failure, if the last attempt to connect has failed.

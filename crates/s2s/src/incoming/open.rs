@@ -82,7 +82,7 @@ impl IncomingStream {
             domain,
             next,
         } = negotiated;
-        let peer = server.peers.add(address, is_encrypted, server.now_micros());
+        let peer = server.peers.add(address, is_encrypted, server.now());
         let mut this = Self {
             stream: OpenStream::new(connection, TIMEOUTS, Rate::UNLIMITED),
             id,

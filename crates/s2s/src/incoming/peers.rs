@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -15,8 +16,8 @@ pub(crate) struct Peers(Mutex<Vec<Arc<Peer>>>);
 pub(crate) struct Peer {
     address: SocketAddr,
     is_encrypted: bool,
-    /// Microseconds since 1970.
-    since: i64,
+    /// When the stream was opened.
+    since: Timestamp,
     proved: Mutex<Vec<ProvedDomain>>,
     /// Cancelled when an operator closes the stream.
     pub(super) closing: CancellationToken,
@@ -35,13 +36,13 @@ pub(crate) struct ProvedDomain {
 pub(crate) struct PeerReport {
     pub(crate) address: SocketAddr,
     pub(crate) is_encrypted: bool,
-    pub(crate) since: i64,
+    pub(crate) since: Timestamp,
     pub(crate) proved: Vec<ProvedDomain>,
 }
 
 impl Peers {
     /// Adds a stream.
-    pub(super) fn add(&self, address: SocketAddr, is_encrypted: bool, since: i64) -> Arc<Peer> {
+    pub(super) fn add(&self, address: SocketAddr, is_encrypted: bool, since: Timestamp) -> Arc<Peer> {
         let peer = Arc::new(Peer {
             address,
             is_encrypted,
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn dialback_proves_a_pair_and_a_certificate_one_domain() {
         let peers = Peers::default();
-        let peer = peers.add(([127, 0, 0, 1], 5269).into(), true, 0);
+        let peer = peers.add(([127, 0, 0, 1], 5269).into(), true, Timestamp::UNIX_EPOCH);
         assert!(!peer.may_send("a.example", "localhost"));
         peer.add_domain(domain("a.example", Some("localhost")));
         peer.add_domain(domain("b.example", None));

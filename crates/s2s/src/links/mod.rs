@@ -8,6 +8,7 @@ mod outage;
 
 use std::{borrow::Borrow, collections::HashMap, mem, net::SocketAddr, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use limits::{Bound, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError};
@@ -156,8 +157,8 @@ pub(crate) struct OpenLink {
     /// Proof of this server's domain.
     pub(crate) proof: Proof,
     pub(crate) is_encrypted: bool,
-    /// Microseconds since 1970.
-    pub(crate) since: i64,
+    /// When the stream was opened.
+    pub(crate) since: Timestamp,
 }
 
 /// State of a link, for operators.

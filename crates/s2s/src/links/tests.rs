@@ -21,7 +21,7 @@ fn open() -> OpenLink {
         address: "192.0.2.1:5269".parse().unwrap(),
         proof: Proof::Dialback,
         is_encrypted: true,
-        since: 0,
+        since: Timestamp::UNIX_EPOCH,
     }
 }
 

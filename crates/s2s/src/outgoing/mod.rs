@@ -66,7 +66,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
             address,
             proof: stream.proof(),
             is_encrypted: stream.is_encrypted(),
-            since: server.now_micros(),
+            since: server.now(),
         };
         server.links.set_open(&link, open, &server.settings.load());
         let unconfirmed = stream.serve(&server, &link, &closing).await;
