@@ -235,7 +235,7 @@ impl Operation for ListPubsubItems {
         let items = stored.into_iter().map(|item| PublishedItem {
             id: item.id,
             publisher: item.publisher,
-            published_at: time(item.published_at),
+            published_at: item.published_at,
             bytes: item.payload.len() as u64,
         });
         Ok(PublishedItemPage {
@@ -433,7 +433,7 @@ impl Published {
             title: config.map(|config| config.title).unwrap_or_default(),
             name: node.name,
             creator: node.creator,
-            created_at: time(node.created_at),
+            created_at: node.created_at,
             items: node.items,
             bytes: node.bytes,
         }

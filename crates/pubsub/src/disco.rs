@@ -156,10 +156,7 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     let form = Form::of_type(FormKind::Result, form_types::META_DATA)
         .field(text("pubsub#type", &config.payload_type))
         .field(Field::new("pubsub#creator", FieldKind::JidSingle).values_from(creator.map(|jid| jid.to_string())))
-        .field(text(
-            "pubsub#creation_date",
-            &datetime::format_micros(node.stored.created_at),
-        ))
+        .field(text("pubsub#creation_date", &datetime::format(node.stored.created_at)))
         .field(text("pubsub#title", &config.title))
         .field(text("pubsub#description", &config.description))
         .field(choice("pubsub#language", &config.language))

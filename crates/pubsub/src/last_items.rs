@@ -32,7 +32,7 @@ const CHANGE_COST: usize = 2048;
 
 /// The last item of a node as a message without a recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
-    let delay = Delay::since(owner.clone(), item.published_at);
+    let delay = Delay::new(owner.clone(), item.published_at);
     let mut item = published(&node.config, item);
     item.payload = item.payload.filter(|_| node.config.delivers_payloads);
     notification_message(owner, node, &Event::Published(Some(item))).child(&delay.to_element())

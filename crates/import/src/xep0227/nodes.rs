@@ -1,7 +1,8 @@
 //! PEP nodes of an account (XEP-0163) in a document (§4.10): the settings of each node, and its items.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
+use jiff::Timestamp;
 use ops::export::{items_element, published_items};
 use protocol::{
     Element, Jid, ns,
@@ -106,7 +107,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
     };
     let lifetime = match node.config.item_expire {
         Limit::Max => None,
-        Limit::Count(seconds) => Some(i64::from(seconds) * 1_000_000),
+        Limit::Count(seconds) => Some(Duration::from_secs(u64::from(seconds))),
     };
     for item in &node.items {
         let item = NewPubsubItem {
@@ -293,7 +294,7 @@ fn item(item: &Element) -> Option<PubsubItem> {
         ordinal: 0,
         id: item.get("id")?.to_owned(),
         publisher: publisher.map(|jid| jid.to_bare().to_string()).unwrap_or_default(),
-        published_at: 0,
+        published_at: Timestamp::UNIX_EPOCH,
         payload: pep::payload(item).map(Element::to_xml).unwrap_or_default().into_bytes(),
     })
 }

@@ -1,5 +1,7 @@
 //! XEP-0060 §8.2, §8.3: configuration of nodes.
 
+use std::time::Duration;
+
 use protocol::{
     Condition, Element, StanzaError, ns,
     xep::{
@@ -122,11 +124,11 @@ async fn remove_surplus(
     Ok(notifications.collect())
 }
 
-/// Lifetime of an item in microseconds; `None`: for ever.
-pub(super) fn lifetime(config: &NodeConfig) -> Option<i64> {
+/// Lifetime of an item; `None`: for ever.
+pub(super) fn lifetime(config: &NodeConfig) -> Option<Duration> {
     match config.item_expire {
         Limit::Max => None,
-        Limit::Count(seconds) => Some(i64::from(seconds) * 1_000_000),
+        Limit::Count(seconds) => Some(Duration::from_secs(u64::from(seconds))),
     }
 }
 

@@ -1,5 +1,8 @@
 //! Changes of nodes: everything that one request changes is one transaction.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use text::StaticText;
 
 use super::members::{AFFILIATIONS, SUBSCRIPTION_COUNT, SUBSCRIPTIONS, read_count};
@@ -16,7 +19,7 @@ const OWNER_BYTES_MAX: usize = 1600;
 pub struct PubsubChange {
     pub(super) tx: Transaction,
     pub(super) owner: NodeOwner,
-    now: i64,
+    now: Timestamp,
 }
 
 /// Item to store.
@@ -28,8 +31,8 @@ pub struct NewPubsubItem<'a> {
     pub publisher: &'a str,
     /// XML of the payload; empty if there is none.
     pub payload: &'a [u8],
-    /// Lifetime in microseconds; `None`: for ever.
-    pub lifetime: Option<i64>,
+    /// Lifetime; `None`: for ever.
+    pub lifetime: Option<Duration>,
 }
 
 /// Space that the nodes of one creator take at one owner.
@@ -63,7 +66,7 @@ impl Pubsub {
         Ok(PubsubChange {
             tx,
             owner: owner.clone(),
-            now: self.clock.now_micros(),
+            now: self.clock.now(),
         })
     }
 }
@@ -128,13 +131,16 @@ impl PubsubChange {
         self.tx.execute(SET, args![config, parent, node.id]).await.map(|_| ())
     }
 
-    /// Sets the lifetime of all items of a node, in microseconds since their publication; `None`: for ever.
+    /// Sets the lifetime of all items of a node, counted from their publication; `None`: for ever.
     #[crate::boxed]
-    pub async fn set_lifetime(&mut self, node: &PubsubNode, lifetime: Option<i64>) -> Result<(), StorageError> {
+    pub async fn set_lifetime(&mut self, node: &PubsubNode, lifetime: Option<Duration>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE pubsub_items SET expires_at = published_at + ? WHERE node_id = ?";
         const UNSET: &str = "UPDATE pubsub_items SET expires_at = NULL WHERE node_id = ?";
         let changed = match lifetime {
-            Some(lifetime) => self.tx.execute(SET, args![lifetime, node.id]).await,
+            Some(lifetime) => {
+                let micros = i64::try_from(lifetime.as_micros()).unwrap_or(i64::MAX);
+                self.tx.execute(SET, args![micros, node.id]).await
+            }
             None => self.tx.execute(UNSET, args![node.id]).await,
         };
         changed.map(|_| ())
@@ -199,7 +205,7 @@ impl PubsubChange {
         let id = key(StaticText("the id of the item, in bytes,"), item.id, MAX_JID_BYTES)?;
         self.remove(node, id).await?;
         let size = i64::try_from(item.payload.len()).unwrap_or(i64::MAX);
-        let expires_at = item.lifetime.map(|lifetime| self.now.saturating_add(lifetime));
+        let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
         let values = args![node.id, id, item.publisher, self.now, expires_at, size, item.payload];
         self.tx.execute(ADD, values).await?;
         self.count(node, 1, size).await

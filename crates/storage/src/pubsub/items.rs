@@ -1,5 +1,7 @@
 //! Items of a node, in the order of their publication.
 
+use jiff::Timestamp;
+
 use super::{Pubsub, PubsubNode};
 use crate::StorageError;
 use crate::db::{Row, Value, args};
@@ -13,8 +15,8 @@ pub struct PubsubItem {
     pub id: String,
     /// Bare JID of the publisher.
     pub publisher: String,
-    /// Time of the publication, in microseconds since 1970.
-    pub published_at: i64,
+    /// Time of the publication.
+    pub published_at: Timestamp,
     /// XML of the payload; empty if there is none.
     pub payload: Vec<u8>,
 }
@@ -62,7 +64,7 @@ impl PubsubItem {
             ordinal: row.int(first)?,
             id: row.text(first + 1)?,
             publisher: row.text(first + 2)?,
-            published_at: row.int(first + 3)?,
+            published_at: row.time(first + 3)?,
             payload: row.bytes(first + 4)?,
         })
     }

@@ -1,5 +1,6 @@
 //! Nodes.
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use super::Pubsub;
@@ -24,7 +25,7 @@ pub enum NodeOwnerId {
     Service(HostId),
 }
 
-/// A node. Times are microseconds since 1970.
+/// A node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PubsubNode {
     pub(super) id: i64,
@@ -40,7 +41,7 @@ pub struct PubsubNode {
     /// Configuration, as it was passed to [`super::PubsubChange::create`].
     pub config: String,
     /// Creation time.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Grows when the configuration or the affiliations change.
     pub version: i64,
     /// Number of items.
@@ -76,7 +77,7 @@ impl PubsubNode {
             creator: row.text(first + 4)?,
             collection: row.maybe_text(first + 5)?,
             config: row.text(first + 6)?,
-            created_at: row.int(first + 7)?,
+            created_at: row.time(first + 7)?,
             version: row.int(first + 8)?,
             items: count(first + 9)?,
             bytes: count(first + 10)?,

@@ -1,5 +1,7 @@
 //! Nodes of accounts and services, with their items and members.
 
+use std::time::Duration;
+
 use storage::{
     AccountId, GroupConfig, ItemStart, LastItemOwners, LastItemsFor, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubItem,
     PubsubNode, PubsubSubscription, PubsubUsage, RosterEdit, RosterItem, ShownTo, StorageError, Subscription,
@@ -50,7 +52,7 @@ async fn create(g: &Fixture, owner: &NodeOwner, name: &str) -> PubsubNode {
     node
 }
 
-async fn publish(g: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, lifetime: Option<i64>) {
+async fn publish(g: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, lifetime: Option<Duration>) {
     let mut change = g.storage.pubsub().change(owner).await.unwrap();
     let item = NewPubsubItem {
         id,
@@ -84,7 +86,7 @@ async fn a_node_is_created_once_and_keeps_its_configuration(g: Fixture) {
     let juliet = of_account(g.account("juliet").await, JULIET);
     let node = create(&g, &juliet, "urn:example:mood").await;
     assert_eq!((node.name.as_str(), node.config.as_str()), ("urn:example:mood", "<x/>"));
-    assert_eq!((node.created_at, node.items, node.bytes), (START, 0, 0));
+    assert_eq!((node.created_at, node.items, node.bytes), (storage::time(START), 0, 0));
     let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
     let again = change.create("urn:example:mood", JULIET, "", None).await.unwrap();
     assert_eq!(again, None);
@@ -109,7 +111,7 @@ async fn items_stay_in_the_order_of_their_publication(g: Fixture) {
     let pubsub = g.storage.pubsub();
     let items = pubsub.items(&node, ItemStart::After(0), 10).await.unwrap();
     assert_eq!(ids(&items), ["b", "c", "a", "d"]);
-    assert_eq!(items[2].published_at, START + 4 * SECOND);
+    assert_eq!(items[2].published_at, storage::time(START + 4 * SECOND));
     assert_eq!(items[0].publisher, "juliet@capulet.example/balcony");
     let (second, third) = (items[1].ordinal, items[2].ordinal);
     for (start, limit, expected) in [
@@ -179,8 +181,8 @@ async fn items_are_not_read_with_an_old_configuration(g: Fixture) {
 async fn expired_items_are_gone(g: Fixture) {
     let juliet = of_account(g.account("juliet").await, JULIET);
     let node = create(&g, &juliet, "n").await;
-    publish(&g, &juliet, &node, "short", Some(SECOND)).await;
-    publish(&g, &juliet, &node, "long", Some(10 * SECOND)).await;
+    publish(&g, &juliet, &node, "short", Some(Duration::from_secs(1))).await;
+    publish(&g, &juliet, &node, "long", Some(Duration::from_secs(10))).await;
     publish(&g, &juliet, &node, "for ever", None).await;
     assert_eq!(all(&g, &node).await.len(), 3);
     g.time.advance(SECOND);
@@ -190,7 +192,7 @@ async fn expired_items_are_gone(g: Fixture) {
     let found = find(&g, &juliet, "n").await.unwrap();
     assert_eq!((found.items, found.bytes), (2, 8));
     let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
-    change.set_lifetime(&node, Some(SECOND)).await.unwrap();
+    change.set_lifetime(&node, Some(Duration::from_secs(1))).await.unwrap();
     change.commit().await.unwrap();
     assert!(all(&g, &node).await.is_empty());
     let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
