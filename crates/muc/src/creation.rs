@@ -190,7 +190,7 @@ async fn check_address(
         return Ok(());
     };
     let reserved_until = storage::later(destroyed.at, storage::days(settings.reserved_days));
-    let is_over = storage::time(cx.storage().clock().content_micros()) >= reserved_until;
+    let is_over = cx.storage().clock().content_time() >= reserved_until;
     if is_over || state.affiliations.of(creator) == Affiliation::Owner {
         return Ok(());
     }

@@ -1,5 +1,6 @@
 //! Messages in the log of a room: which are kept, their rows, and the stanzas made from them.
 
+use jiff::Timestamp;
 use protocol::{
     Child, Element, Jid, Stanza, ns,
     xep::{
@@ -67,7 +68,7 @@ pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
 
 impl Logged {
     /// Row for the room's log.
-    pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<i64>) -> StoredMessage {
+    pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<Timestamp>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
         stanza.children.extend(self.origin.map(Origin::to_child));
         let mut xml = Vec::with_capacity(stanza.size());

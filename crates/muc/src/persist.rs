@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use jiff::Timestamp;
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
 use storage::{
@@ -22,7 +23,6 @@ use crate::{
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
 };
 
-pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 /// Days for which the messages of a room without an archive stay, so that the history survives a restart.
 const HISTORY_DAYS: u32 = 1;
 /// Messages that are read at once. Each may be large.
@@ -247,7 +247,7 @@ pub(crate) fn append(
     };
     let row = StoredMessage {
         stranger: stranger.map(str::to_owned),
-        ..message.to_row(room, expiry(state, settings, log.clock().micros_of(message.id)))
+        ..message.to_row(room, expiry(state, settings, log.clock().time_of(message.id)))
     };
     let event = room_events::message(cx, &state.address, message, true);
     log.append_with(row, Vec::from_iter(event)).map(Some)
@@ -271,11 +271,11 @@ pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) 
     (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))
 }
 
-/// Time at which a message is deleted, in microseconds since 1970.
-fn expiry(state: &RoomState, settings: &Settings, sent_at: i64) -> Option<i64> {
+/// Time at which a message is deleted.
+fn expiry(state: &RoomState, settings: &Settings, sent_at: Timestamp) -> Option<Timestamp> {
     let days = match state.config.is_archived {
         true => settings.archive_days,
         false => HISTORY_DAYS,
     };
-    (days > 0).then(|| sent_at + i64::from(days) * DAY_MICROS)
+    (days > 0).then(|| storage::later(sent_at, storage::days(days)))
 }

@@ -209,14 +209,13 @@ impl Accounts {
 
     /// Stores the time of a login. It is written together with the next messages, in the order of the calls.
     pub fn record_login(&self, account: AccountId) {
-        self.log.record_seen(account, self.clock.now_micros(), None);
+        self.log.record_seen(account, self.clock.now(), None);
     }
 
     /// Stores the end of the account's last session, with its status text. It is written together with the next
     /// messages.
     pub fn record_logout(&self, account: AccountId, status: &str) {
-        self.log
-            .record_seen(account, self.clock.now_micros(), Some(status.to_owned()));
+        self.log.record_seen(account, self.clock.now(), Some(status.to_owned()));
     }
 }
 

@@ -53,8 +53,7 @@ impl DismissedWarnings {
             let delete = "DELETE FROM dismissed_warnings WHERE account_id = ? AND dismissed_at <= ?";
             tx.execute(delete, args![account, newest]).await?;
         }
-        tx.execute(ADD, args![account, warning, self.clock.now_micros()])
-            .await?;
+        tx.execute(ADD, args![account, warning, self.clock.now()]).await?;
         tx.commit().await
     }
 

@@ -288,7 +288,7 @@ impl Diagnostics {
             connections: open.map(count),
             connections_ours: self.max_connections.into(),
             is_read_only: read_only.map(|flag| flag != 0),
-            clock_ahead_millis: clock.map(|millis| millis - SystemClock.now_micros() / 1000),
+            clock_ahead_millis: clock.map(|millis| millis - SystemClock.now().as_millisecond()),
         })
     }
 }

@@ -53,7 +53,7 @@ impl Hosts {
         if !is_disabled && tx.row(DISABLED, args![host.get()]).await?.is_some() {
             tx.record_host_revocation(host).await?;
         }
-        let at = is_disabled.then(|| self.clock.now_micros());
+        let at = is_disabled.then(|| self.clock.now());
         tx.execute(SET, args![at, host.get()]).await?;
         if is_disabled {
             tx.revoke_within(Holders::Host(host), RevocationEvent::HostDisabled, Extent::All)
@@ -149,7 +149,7 @@ impl Hosts {
         for event in [RevocationEvent::RoleRevoked, RevocationEvent::HostDisabled] {
             tx.revoke_within(Holders::Host(host), event, Extent::All).await?;
         }
-        let at = self.clock.now_micros();
+        let at = self.clock.now();
         tx.execute("UPDATE hosts SET disabled_at = ? WHERE id = ?", args![at, host.get()])
             .await?;
         tx.commit().await?;

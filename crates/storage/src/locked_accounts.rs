@@ -9,7 +9,7 @@ impl Accounts {
     pub async fn locked(&self, host: HostId, limit: u32) -> Result<Vec<String>, StorageError> {
         const LOCKED: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND locked = 1 AND \
                               (locked_until IS NULL OR locked_until > ?) ORDER BY localpart LIMIT ?";
-        let values = args![host.get(), self.clock.now_micros(), i64::from(limit)];
+        let values = args![host.get(), self.clock.now(), i64::from(limit)];
         let rows = self.db.rows(LOCKED, values).await?;
         rows.iter().map(|row| row.text(0)).collect()
     }
@@ -19,7 +19,7 @@ impl Accounts {
     pub async fn count_locked(&self, host: HostId) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND locked = 1 AND \
                              (locked_until IS NULL OR locked_until > ?)";
-        let row = self.db.row(COUNT, args![host.get(), self.clock.now_micros()]).await?;
+        let row = self.db.row(COUNT, args![host.get(), self.clock.now()]).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
         u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
     }

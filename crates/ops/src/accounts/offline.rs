@@ -174,7 +174,7 @@ impl WaitingMessage {
             from: row.peer.clone(),
             at: clock.time_of(row.id),
             bytes: row.stanza.len() as u64,
-            expires_at: row.expires_at.map(time),
+            expires_at: row.expires_at,
         }
     }
 }

@@ -313,7 +313,7 @@ impl AccountSelection {
                 // Their last login may be long ago.
                 filter.except = cx.sessions.online_at(domain);
                 // Administrators delete accounts from this list, so a clock jump must not put everyone on it.
-                let now = time(cx.storage.clock().content_micros());
+                let now = cx.storage.clock().content_time();
                 Some(LoginFilter::NotSince(storage::earlier(now, storage::days(days))))
             }
             (true, Some(_)) => {

@@ -95,7 +95,9 @@ impl Sleeper {
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
         drop(state);
         // A clock that is ahead must not end the session.
-        let now = SystemClock.now_micros().min(router.storage().clock().content_micros());
+        let now = SystemClock
+            .now_micros()
+            .min(router.storage().clock().content_time().as_microsecond());
         let passed = Duration::from_micros(u64::try_from(now - since).unwrap_or(0));
         session.inbox.set_asleep(true);
         monitoring::SESSIONS_SLEEPING.increment();

@@ -94,15 +94,15 @@ impl ServerClock {
         self.cutoff(Duration::ZERO)
     }
 
-    /// The time against which readers check whether content has expired, in microseconds since 1970. It ignores an
+    /// The time against which readers check whether content has expired. It ignores an
     /// unconfirmed jump, so that retained content stays visible. Credentials must expire by [`Clock::now`] instead.
     #[must_use]
-    pub fn content_micros(&self) -> i64 {
+    pub fn content_time(&self) -> Timestamp {
         let current = self.current();
         if current.now - current.expected > JUMP_MAX {
-            current.expected
+            time(current.expected)
         } else {
-            current.now
+            time(current.now)
         }
     }
 

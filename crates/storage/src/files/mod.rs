@@ -223,7 +223,7 @@ impl Files {
     #[crate::boxed]
     pub async fn get(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         const GET: &str = select!("WHERE f.id = ? AND f.is_complete = 1 AND f.expires_at > ?");
-        let row = self.db.row(GET, args![id, self.clock.content_micros()]).await?;
+        let row = self.db.row(GET, args![id, self.clock.content_time()]).await?;
         row.as_ref().map(StoredFile::read).transpose()
     }
 
@@ -258,7 +258,7 @@ impl Files {
             Some((bytes, id)) => (i64::try_from(*bytes).unwrap_or(i64::MAX), id.as_str()),
             None => (i64::MAX, ""),
         };
-        let (host, now, limit) = (host.get(), self.clock.content_micros(), i64::from(limit));
+        let (host, now, limit) = (host.get(), self.clock.content_time(), i64::from(limit));
         let rows = match filter.account {
             Some(account) => {
                 let values = args![host, now, bytes, bytes, id, account, limit];

@@ -100,7 +100,7 @@ impl Files {
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS SIGNED) FROM files f \
              JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",
         );
-        let values = args![host.get(), self.clock.content_micros()];
+        let values = args![host.get(), self.clock.content_time()];
         let Some(row) = self.db.row(USAGE, values).await? else {
             return Ok(FileUsage::default());
         };

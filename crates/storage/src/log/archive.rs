@@ -2,6 +2,8 @@
 //!
 //! Each query reads one range of an index: by owner, or by owner and other party. Nothing counts a whole archive.
 
+use jiff::Timestamp;
+
 use super::page::{PageSize, page_columns};
 use super::{Log, LogOwner, LogPage, StoredMessage};
 use crate::db::{Row, Sql, Value, args};
@@ -115,7 +117,7 @@ const WITH_PEER: [Sql; 2] = both_ends!(
 
 impl ArchiveFilter {
     /// Parameters of the conditions in `matching!`, and whether they name another party.
-    fn values(&self, owner: LogOwner, now: i64) -> (Vec<Value<'_>>, bool) {
+    fn values(&self, owner: LogOwner, now: Timestamp) -> (Vec<Value<'_>>, bool) {
         let (kind, number) = owner.columns();
         let mut values = vec![Value::from(kind), Value::from(number)];
         if let Some(peer) = &self.peer {
@@ -124,7 +126,8 @@ impl ArchiveFilter {
         }
         let after = self.after.unwrap_or(LogId::MIN).raw();
         let before = self.before.map_or(i64::MAX, LogId::raw);
-        values.extend([after, before, now].map(Value::from));
+        values.extend([after, before].map(Value::from));
+        values.push(now.into());
         (values, self.peer.is_some())
     }
 }
@@ -171,7 +174,7 @@ impl Log {
         end: PageEnd,
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
-        let (mut values, has_peer) = filter.values(owner, self.clock.content_micros());
+        let (mut values, has_peer) = filter.values(owner, self.clock.content_time());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());
         let [oldest, newest] = if has_peer { WITH_PEER } else { ALL };
@@ -222,7 +225,8 @@ impl Log {
     }
 
     pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
-        let ((kind, number), now) = (owner.columns(), self.clock.content_micros());
+        let (kind, number) = owner.columns();
+        let now = self.clock.content_time().as_microsecond();
         [kind, number, now, kind, number, now, kind, number].map(Value::from)
     }
 
@@ -255,7 +259,7 @@ impl Log {
             " LIMIT ?) AS matching"
         );
         self.flush_messages().await?;
-        let (mut values, has_peer) = filter.values(owner, self.clock.content_micros());
+        let (mut values, has_peer) = filter.values(owner, self.clock.content_time());
         values.push(i64::from(max).into());
         let row = self
             .db

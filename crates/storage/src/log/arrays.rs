@@ -1,5 +1,6 @@
 //! SQL of a commit for PostgreSQL. Arrays as parameters put any number of rows into one statement, in one round trip.
 
+use jiff::Timestamp;
 use sqlx::{PgConnection, Postgres};
 
 use super::{LogOwner, StoredMessage};
@@ -92,7 +93,11 @@ fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {
         .bind(rows.iter().map(|row| row.stanza.as_ref()).collect::<Vec<_>>())
         .bind(numbers(|row| row.is_archived.into()))
         .bind(numbers(|row| row.is_delivered.into()))
-        .bind(rows.iter().map(|row| row.expires_at).collect::<Vec<_>>())
+        .bind(
+            rows.iter()
+                .map(|row| row.expires_at.map(Timestamp::as_microsecond))
+                .collect::<Vec<_>>(),
+        )
 }
 
 fn bind_keys(query: Query, keys: &[(LogOwner, LogId)]) -> Query {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use jiff::Timestamp;
 use tokio::sync::oneshot;
 
 use super::{LogOwner, StoredMessage};
@@ -90,16 +91,16 @@ pub(super) fn bytes_of(events: &[NewEvent]) -> usize {
     events.iter().map(|event| event.bytes.len()).sum()
 }
 
-/// Times of an account's last login and logout, in microseconds since 1970.
+/// Times of an account's last login and logout.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(super) struct Seen {
-    pub(super) login: Option<i64>,
+    pub(super) login: Option<Timestamp>,
     /// Time and status text.
-    pub(super) logout: Option<(i64, String)>,
+    pub(super) logout: Option<(Timestamp, String)>,
 }
 
 impl Seen {
-    pub(super) fn new(at: i64, logout: Option<String>) -> Self {
+    pub(super) fn new(at: Timestamp, logout: Option<String>) -> Self {
         match logout {
             Some(status) => Self {
                 login: None,
@@ -321,14 +322,14 @@ mod tests {
 
     #[test]
     fn later_login_keeps_the_last_logout() {
-        let mut seen = Seen::new(1, None);
-        seen.update(Seen::new(2, Some("away".to_owned())));
-        seen.update(Seen::new(3, None));
+        let mut seen = Seen::new(crate::time(1), None);
+        seen.update(Seen::new(crate::time(2), Some("away".to_owned())));
+        seen.update(Seen::new(crate::time(3), None));
         assert_eq!(
             seen,
             Seen {
-                login: Some(3),
-                logout: Some((2, "away".to_owned()))
+                login: Some(crate::time(3)),
+                logout: Some((crate::time(2), "away".to_owned()))
             }
         );
     }

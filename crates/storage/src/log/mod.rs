@@ -45,6 +45,7 @@ use std::sync::atomic::AtomicU32;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use tokio::sync::oneshot;
 
 use crate::db::Db;
@@ -256,7 +257,7 @@ impl Log {
     }
 
     /// Records a login, or a logout with its status text.
-    pub(crate) fn record_seen(&self, account: AccountId, at: i64, logout: Option<String>) {
+    pub(crate) fn record_seen(&self, account: AccountId, at: Timestamp, logout: Option<String>) {
         self.handle.queue.record_seen(account, Seen::new(at, logout));
     }
 }

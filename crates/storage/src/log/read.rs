@@ -52,7 +52,7 @@ impl Log {
             kind,
             number,
             after,
-            self.clock.content_micros(),
+            self.clock.content_time(),
             i64::from(size.rows)
         ];
         let rows = self.db.rows(PAGE, values).await?;

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::sweep::{DAY_MICROS, STEP_ROWS};
+use super::sweep::STEP_ROWS;
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
@@ -115,7 +115,7 @@ impl Log {
         let Some(oldest) = archive.oldest else {
             return Ok(0);
         };
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let owner = archive.owner.into();
         let mut deleted = 0;
         if archive.limits.max_days > 0 {
@@ -126,7 +126,7 @@ impl Log {
         }
         let is_new = archive
             .newest
-            .is_none_or(|id| self.clock.micros_of(id) > now - DAY_MICROS);
+            .is_none_or(|id| self.clock.time_of(id) > now - crate::days(1));
         if archive.limits.max_messages > 0 && (must_count || is_new) {
             deleted += self.delete_surplus(owner, archive.limits.max_messages).await?;
         }

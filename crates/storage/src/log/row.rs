@@ -1,6 +1,7 @@
 //! A row of the log: one message of one owner.
 
 use bytes::Bytes;
+use jiff::Timestamp;
 
 use crate::db::Row;
 use crate::{AccountId, HostId, LogId, RoomNumber, StorageError};
@@ -44,8 +45,8 @@ pub struct StoredMessage {
     pub is_archived: bool,
     /// Whether the message was delivered, or need not be. The other rows are the offline messages.
     pub is_delivered: bool,
-    /// Time after which the message is deleted and not delivered any more, in microseconds since 1970.
-    pub expires_at: Option<i64>,
+    /// Time after which the message is deleted and not delivered any more.
+    pub expires_at: Option<Timestamp>,
     /// Origin of the sender, if this is an archived message of a stranger: see [`Log::trim_strangers`](super::Log). Rows
     /// that are read do not have it.
     pub stranger: Option<String>,
@@ -160,7 +161,7 @@ impl StoredMessage {
             stanza: stanza.into(),
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
-            expires_at: row.maybe_int(7)?,
+            expires_at: row.maybe_time(7)?,
             stranger: None,
         })
     }

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use sqlx::{AssertSqlSafe, Database, MySql, Sqlite, SqliteConnection};
 
 use super::{LogOwner, StoredMessage};
@@ -40,7 +41,7 @@ macro_rules! insert {
                 .bind(row.stanza.as_ref())
                 .bind(i64::from(row.is_archived))
                 .bind(i64::from(row.is_delivered))
-                .bind(row.expires_at)
+                .bind(row.expires_at.map(Timestamp::as_microsecond))
         })
     };
 }

@@ -13,8 +13,6 @@ use crate::{DatabaseKind, LogId, StorageError};
 pub(super) const STEP_ROWS: i64 = 2_000;
 /// Shortest pause between two steps.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// One day in microseconds.
-pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Condition for the rows of `message_log` in a range whose archives have a certain limit. Parameters: first ID, ID after
 /// the last, default limit, the limit.

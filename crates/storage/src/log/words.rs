@@ -175,7 +175,7 @@ impl Log {
             resource,
             filter.after.unwrap_or(LogId::MIN),
             filter.before.map_or(i64::MAX, LogId::raw),
-            self.clock.now_micros(),
+            self.clock.now(),
             i64::from(limit)
         ];
         let values = [&first, &rest[..]].concat();

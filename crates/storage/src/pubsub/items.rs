@@ -87,7 +87,7 @@ impl Pubsub {
             ItemStart::Skip(count) => (FORWARD, 0, count),
         };
         let (limit, skipped) = (i64::from(limit), i64::from(skipped));
-        let now = self.clock.content_micros();
+        let now = self.clock.content_time();
         let values = args![node.id, node.version, now, position, limit, skipped];
         let read = |row: &Row| PubsubItem::read(row, 0);
         if sql == BACKWARD {
@@ -108,7 +108,7 @@ impl Pubsub {
     pub async fn items_by_id(&self, node: &PubsubNode, ids: &[String]) -> Result<Vec<PubsubItem>, StorageError> {
         const AT_ONCE: usize = 8;
         const BY_ID: &str = select!("item.item_id IN (?,?,?,?,?,?,?,?)");
-        let now = self.clock.content_micros();
+        let now = self.clock.content_time();
         let mut items = Vec::new();
         for ids in ids.chunks(AT_ONCE) {
             // A short chunk repeats its last id, so that one prepared statement is enough.
@@ -130,7 +130,7 @@ impl Pubsub {
         const IDS: &str = "SELECT item.ordinal, item.item_id FROM pubsub_items item JOIN pubsub_nodes n ON n.id = item.node_id \
                            WHERE item.node_id = ? AND n.version = ? AND (item.expires_at IS NULL OR item.expires_at > ?) \
                            ORDER BY item.ordinal DESC LIMIT ?";
-        let now = self.clock.content_micros();
+        let now = self.clock.content_time();
         let values = args![node.id, node.version, now, i64::from(limit)];
         let rows = self.db.rows_descending(IDS, values).await?;
         rows.iter().map(|row| row.text(1)).collect()

@@ -107,7 +107,7 @@ impl Pubsub {
     /// accounts that have blocked it.
     #[crate::boxed]
     pub async fn last_items(&self, wanted: &LastItemsFor<'_>) -> Result<Vec<LastItem>, StorageError> {
-        let now = self.clock.content_micros();
+        let now = self.clock.content_time();
         let pattern = format!("%{}%", wanted.service_config);
         let mut found: Vec<LastItem> = Vec::new();
         for names in chunks(wanted.names, NAMES_AT_ONCE) {

@@ -141,7 +141,7 @@ async fn an_archive_has_only_messages_of_its_owner(g: Fixture) {
         ..old(&g, juliet, "romeo@localhost", "to all")
     };
     let expired = StoredMessage {
-        expires_at: Some(START),
+        expires_at: Some(storage::time(START)),
         ..old(&g, juliet, "romeo@localhost", "too late")
     };
     let rows = [
@@ -404,7 +404,7 @@ async fn deleted_messages_are_not_found(g: Fixture) {
 
     let nurse = g.account("nurse").await;
     let expiring = StoredMessage {
-        expires_at: Some(START + DAY),
+        expires_at: Some(storage::time(START + DAY)),
         ..old(&g, nurse, "romeo@localhost", "for a day")
     };
     append(&g, &[expiring, old(&g, nurse, "romeo@localhost", "for ever")]).await;

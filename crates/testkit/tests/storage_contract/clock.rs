@@ -125,7 +125,7 @@ impl Node {
     async fn write(&self) -> LogId {
         let id = self.storage.log().next_id();
         let row = StoredMessage {
-            expires_at: Some(self.storage.clock().micros_of(id) + 30 * DAY),
+            expires_at: Some(self.storage.clock().time_of(id) + storage::days(30)),
             ..StoredMessage::archived(self.account, id, "romeo@localhost", "<message/>")
         };
         self.storage.log().append(row).unwrap().await.unwrap();

@@ -339,7 +339,7 @@ async fn a_message_is_stored_byte_for_byte(g: Fixture) {
         },
         StoredMessage {
             stanza: large.into(),
-            expires_at: Some(i64::MAX),
+            expires_at: Some(storage::time(i64::MAX)),
             ..g.message(juliet, "")
         },
         StoredMessage {
@@ -360,7 +360,7 @@ async fn a_message_is_stored_byte_for_byte(g: Fixture) {
 async fn a_message_expires(g: Fixture) {
     let juliet = g.account("juliet").await;
     let row = StoredMessage {
-        expires_at: Some(START + SECOND),
+        expires_at: Some(storage::time(START + SECOND)),
         ..g.message(juliet, "quick")
     };
     append(&g, std::slice::from_ref(&row)).await;
@@ -598,12 +598,12 @@ async fn expired_messages_and_those_of_deleted_accounts_are_deleted(g: Fixture) 
     let juliet = g.account("juliet").await;
     let gone = g.account("rosaline").await;
     let expired = StoredMessage {
-        expires_at: Some(START),
+        expires_at: Some(storage::time(START)),
         ..g.message(juliet, "expired")
     };
     let kept = [
         StoredMessage {
-            expires_at: Some(START + 1),
+            expires_at: Some(storage::time(START + 1)),
             ..g.message(juliet, "not yet")
         },
         g.message(juliet, "never"),
@@ -636,7 +636,7 @@ async fn deletion_of_many_messages_keeps_those_of_existing_accounts(g: Fixture) 
     let kept = [1, 4].map(|index| g.message(accounts[index], "kept"));
     let mut rows: Vec<_> = (0..1_200)
         .map(|_| StoredMessage {
-            expires_at: Some(START),
+            expires_at: Some(storage::time(START)),
             ..g.message(accounts[1], "expired")
         })
         .collect();

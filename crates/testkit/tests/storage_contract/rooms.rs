@@ -349,7 +349,7 @@ async fn the_last_messages_of_a_room_are_read_in_order(g: Fixture) {
         }
     }
     let short_lived = StoredMessage {
-        expires_at: Some(START + SECOND),
+        expires_at: Some(storage::time(START + SECOND)),
         ..message(&g, hall, "4")
     };
     g.storage.log().append(short_lived).unwrap().await.unwrap();
