@@ -8,7 +8,7 @@ use protocol::{
     ns,
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
-        datetime::format_micros,
+        datetime,
     },
 };
 use text::text;
@@ -71,6 +71,6 @@ fn report(links: CreatedInvitation) -> Report {
         .title("Invitation")
         .field(field("uri", "Address for chat apps").values_from(links.uri))
         .field(field("landing-url", "Link to send").value(links.page))
-        .field(field("expire", "Valid until").value(format_micros(links.expires_at.as_microsecond())));
+        .field(field("expire", "Valid until").value(datetime::format(links.expires_at)));
     Report::form(form)
 }

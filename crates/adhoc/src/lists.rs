@@ -9,7 +9,7 @@ use ops::{
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
-    datetime::format_micros,
+    datetime,
 };
 use text::text;
 
@@ -37,7 +37,7 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
     let mut rows = Vec::new();
     for jid in accounts_of(&filled)? {
         let account = caller.call(ShowAccount { jid: jid.clone() }).await?;
-        let time = account.last_login.map(|time| format_micros(time.as_microsecond()));
+        let time = account.last_login.map(datetime::format);
         rows.push((account.jid, time));
     }
     let fields = |jid: &str, time: &Option<String>| {

@@ -59,7 +59,7 @@ impl Strangers {
         };
         if let Some(id) = flow.held_id {
             // The filters would have removed the time from a remote sender's message.
-            let sent_at = self.storage.clock().micros_of(id);
+            let sent_at = self.storage.clock().time_of(id);
             let host = to.to_domain();
             add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
             return Verdict::Continue;

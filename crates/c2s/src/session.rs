@@ -21,6 +21,7 @@ use std::{
     time::Instant,
 };
 
+use jiff::Timestamp;
 use limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Delivery, InboxEvent, slow_reader};
@@ -133,8 +134,8 @@ struct ConnectedStream {
     timers: StreamTimers,
     answers: WaitingAnswers,
     postponed: PostponedFrames,
-    /// Time at which the stream got this connection, in microseconds since 1970.
-    connected_at: i64,
+    /// Time at which the stream got this connection.
+    connected_at: Timestamp,
 }
 
 impl ConnectedStream {
@@ -144,7 +145,7 @@ impl ConnectedStream {
         let timers = StreamTimers::new(settings.timeouts(), rate);
         bound.record_state();
         bound.session.set_connected();
-        let connected_at = server.router.storage().now_micros();
+        let connected_at = server.router.storage().now();
         Self {
             server,
             settings,

@@ -3,6 +3,7 @@
 use std::{
     io::ErrorKind,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::Duration,
 };
 
 use features::ExternalServiceSettings;
@@ -20,8 +21,8 @@ use crate::coturn::is_private;
 
 const SUBJECT: StaticText = StaticText("calls");
 
-/// Time for which the credentials are valid, in seconds. Clocks may differ a little.
-const CREDENTIALS_SECS: i64 = 600;
+/// Time for which the credentials are valid. Clocks may differ a little.
+const CREDENTIALS_LIFETIME: Duration = Duration::from_secs(600);
 /// Addresses to which no relay should send: one in each private network, and that of the metadata in clouds.
 const PRIVATE_PEERS: [Ipv4Addr; 4] = [
     Ipv4Addr::new(10, 255, 255, 253),
@@ -31,7 +32,7 @@ const PRIVATE_PEERS: [Ipv4Addr; 4] = [
 ];
 
 pub(super) async fn check(settings: &ExternalServiceSettings) -> Vec<Finding> {
-    let expires = Timestamp::now().as_second() + CREDENTIALS_SECS;
+    let expires = Timestamp::now() + CREDENTIALS_LIFETIME;
     let secret = settings.secret.as_deref();
     let credentials = secret.map(|secret| Credentials::new(secret, "hearth-check", expires));
     let servers = settings.servers.iter();

@@ -166,8 +166,8 @@ fn client(device: Device, is_connected: bool) -> Client {
     Client {
         id: device.id.get().to_string(),
         is_connected,
-        first_seen: device.first_seen.as_microsecond(),
-        last_seen: device.last_seen.as_microsecond(),
+        first_seen: device.first_seen,
+        last_seen: device.last_seen,
         knows_password: device.knows_password,
         has_token: device.has_token || device.has_own_password,
         software: device.software,

@@ -1,6 +1,7 @@
 //! XEP-0215: External Service Discovery. Tells this server's users which STUN and TURN servers they can use for calls.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use protocol::{
@@ -11,8 +12,8 @@ use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
 
-/// Time for which the credentials of the self-test are valid, in seconds. Clocks may differ a little.
-const SELF_TEST_CREDENTIALS_SECS: i64 = 600;
+/// Time for which the credentials of the self-test are valid. Clocks may differ a little.
+const SELF_TEST_CREDENTIALS_LIFETIME: Duration = Duration::from_secs(600);
 
 /// Returns the servers from the settings, with credentials for the user who asks.
 pub(crate) struct ExternalServices {
@@ -82,10 +83,10 @@ impl Feature for ExternalServices {
 
 fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<Credentials> {
     let lifetime = match account.is_self_test {
-        true => SELF_TEST_CREDENTIALS_SECS,
-        false => i64::try_from(settings.credentials_lifetime.as_secs()).unwrap_or(i64::MAX),
+        true => SELF_TEST_CREDENTIALS_LIFETIME,
+        false => settings.credentials_lifetime,
     };
-    let expires = Timestamp::now().as_second().saturating_add(lifetime);
+    let expires = storage::later(Timestamp::now(), lifetime);
     let secret = settings.secret.as_deref()?;
     // COMPAT(coturn, 4.17): refuses user names with a backslash, which escaped JIDs have (XEP-0106).
     Some(Credentials::new(

@@ -105,7 +105,7 @@ fn refusal(cx: &Context, error: SlotError) -> StanzaError {
     match error {
         SlotError::Storage(error) => cx.unavailable("creating an upload slot", &error),
         SlotError::TooLarge(max_bytes) => http_upload::too_large(text, max_bytes),
-        SlotError::AccountFull(until) => http_upload::retry(text, until.as_microsecond()),
+        SlotError::AccountFull(until) => http_upload::retry(text, until),
         SlotError::Empty | SlotError::Type => StanzaError::with_text(Condition::NotAcceptable, text),
         SlotError::Disabled => StanzaError::with_text(Condition::NotAllowed, text),
         SlotError::Full | SlotError::NoKey => {

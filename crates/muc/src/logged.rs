@@ -109,7 +109,7 @@ impl Logged {
 
     /// The message for somebody who enters later (§7.2.13).
     pub(crate) fn old(&self, room: &Jid, clock: &ServerClock) -> Stanza {
-        let delay = Delay::since(room.clone(), clock.micros_of(self.id));
+        let delay = Delay::new(room.clone(), clock.time_of(self.id));
         self.live(room).child(&delay.to_element())
     }
 

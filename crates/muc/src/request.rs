@@ -1,5 +1,6 @@
 //! Stanzas for a room, decoded. Everything behind this file works with [`Request`].
 
+use jiff::Timestamp;
 use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::{
@@ -71,8 +72,8 @@ pub(crate) struct HistoryLimits {
     pub(crate) stanzas: Option<usize>,
     /// Maximum age.
     pub(crate) secs: Option<u32>,
-    /// Earliest time, in microseconds since 1970.
-    pub(crate) since: Option<i64>,
+    /// Earliest time.
+    pub(crate) since: Option<Timestamp>,
 }
 
 /// A message.
@@ -239,7 +240,10 @@ impl HistoryLimits {
             bytes: number("maxchars"),
             stanzas: number("maxstanzas"),
             secs: history.get("seconds").and_then(|secs| secs.parse().ok()),
-            since: since.and_then(|since| Some(datetime::parse(since)?.as_microsecond())),
+            // Truncated to the precision of message IDs.
+            since: since
+                .and_then(datetime::parse)
+                .map(|since| storage::time(since.as_microsecond())),
         }
     }
 }

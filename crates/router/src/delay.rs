@@ -1,16 +1,17 @@
 //! XEP-0203: Delayed Delivery. A message or presence that reaches its client late says when it was sent.
 //!
 //! This is so for stored messages, for everything that a client gets after it has resumed its stream (XEP-0198 §5), and
-//! for all that has waited for [`LATE_MICROS`], for example because the client did not read. Delays that the sender,
+//! for all that has waited for [`LATE`], for example because the client did not read. Delays that the sender,
 //! another server or a room has added stay.
 
+use jiff::{SignedDuration, Timestamp};
 use protocol::{Child, Jid, Kind, Stanza, ns, xep::delay::Delay};
 use storage::ServerClock;
 
 use crate::Delivery;
 
-/// Time after which a stanza is late, in microseconds. Up to then the time of its arrival is good enough.
-const LATE_MICROS: i64 = 5_000_000;
+/// Time after which a stanza is late. Up to then the time of its arrival is good enough.
+const LATE: SignedDuration = SignedDuration::from_secs(5);
 
 impl Delivery {
     /// Adds the time at which the stanza was sent.
@@ -23,16 +24,16 @@ impl Delivery {
         }
     }
 
-    /// Adds the time at which the stanza was sent, if that is long ago. `now` is in microseconds since 1970.
-    pub fn add_delay_if_late(&mut self, now: i64, clock: &ServerClock) {
-        if now.saturating_sub(self.sent_at(clock)) >= LATE_MICROS {
+    /// Adds the time at which the stanza was sent, if that is long ago.
+    pub fn add_delay_if_late(&mut self, now: Timestamp, clock: &ServerClock) {
+        if now.duration_since(self.sent_at(clock)) >= LATE {
             self.add_delay(clock);
         }
     }
 }
 
-/// Adds a time (microseconds since 1970) to a stanza for an account of `host`, once. IQs have no delay.
-pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: i64, reason: Option<&str>) {
+/// Adds a time to a stanza for an account of `host`, once. IQs have no delay.
+pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: Timestamp, reason: Option<&str>) {
     let is_ours = |child: &Child| {
         child.is("delay", ns::DELAY)
             && Delay::parse(&child.to_element()).is_some_and(|delay| delay.from.as_ref() == Some(&host))
@@ -40,7 +41,7 @@ pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: i64, reason: Option<&s
     if matches!(stanza.kind, Kind::Iq(_)) || stanza.children.iter().any(is_ours) {
         return;
     }
-    let delay = Delay::since(host, sent_at);
+    let delay = Delay::new(host, sent_at);
     let delay = match reason {
         Some(reason) => delay.because(reason),
         None => delay,
@@ -94,9 +95,15 @@ mod tests {
 
     #[test]
     fn only_late_stanzas_get_a_delay() {
-        for (age, is_late) in [(-1, false), (0, false), (LATE_MICROS - 1, false), (LATE_MICROS, true)] {
+        let tick = SignedDuration::from_micros(1);
+        for (age, is_late) in [
+            (-tick, false),
+            (SignedDuration::ZERO, false),
+            (LATE - tick, false),
+            (LATE, true),
+        ] {
             let mut delivery = delivery("message", "");
-            delivery.add_delay_if_late(SENT + age, &clock());
+            delivery.add_delay_if_late(storage::time(SENT) + age, &clock());
             assert_eq!(inside(&delivery) == OURS, is_late, "{age}");
         }
         let mut iq = Delivery::new(Stanza::iq(protocol::IqType::Result).to("juliet@localhost".parse().unwrap()));

@@ -229,7 +229,7 @@ pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) 
     add_delay(
         &mut stanza,
         account.jid.to_domain(),
-        clock.micros_of(row.id),
+        clock.time_of(row.id),
         Some("Offline Storage"),
     );
     Some(stanza)

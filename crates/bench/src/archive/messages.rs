@@ -4,12 +4,13 @@ use crate::client::Accounts;
 use crate::hearth::DOMAIN;
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
+use jiff::Timestamp;
 use protocol::xep::full_text::searchable_text;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use storage::{AccountId, ArchiveLimits, Clock as _, Log, LogId, Options, Storage, StoredMessage, SystemClock};
 
-/// Time between the first and the last message, in microseconds: half a year.
-const PERIOD_MICROS: i64 = 183 * 24 * 60 * 60 * 1_000_000;
+/// Time between the first and the last message: half a year.
+const PERIOD: Duration = Duration::from_secs(183 * 24 * 60 * 60);
 /// Number of contacts who have sent the messages in turn.
 const CONTACTS: u32 = 100;
 /// Distance between two messages of the contact with few messages.
@@ -23,15 +24,15 @@ const INDEXERS: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Messages {
     count: u32,
-    /// Time of the first one, in microseconds since 1970.
-    begin: i64,
+    /// Time of the first one.
+    begin: Timestamp,
 }
 
 impl Messages {
     pub(super) fn new(count: u32) -> Self {
         Self {
             count,
-            begin: SystemClock.now_micros() - PERIOD_MICROS,
+            begin: SystemClock.now() - PERIOD,
         }
     }
 
@@ -40,13 +41,13 @@ impl Messages {
         self.count / 2
     }
 
-    /// Time of a message, in microseconds since 1970.
-    pub(super) fn time(&self, number: u32) -> i64 {
-        self.begin + i64::from(number) * (PERIOD_MICROS / i64::from(self.count))
+    /// Time of a message.
+    pub(super) fn time(&self, number: u32) -> Timestamp {
+        self.begin + PERIOD / self.count * number
     }
 
     pub(super) fn id(&self, number: u32) -> LogId {
-        LogId::first_at(self.time(number))
+        LogId::first_at(self.time(number).as_microsecond())
     }
 
     /// Writes all messages to the archive of the first account. If they should be found by their words, too, those are

@@ -3,7 +3,7 @@
 use super::messages::{Messages, peer, word};
 use crate::compare::measure::{Measure, Row, Target};
 use crate::compare::table::Line;
-use protocol::xep::datetime::format_micros;
+use protocol::xep::datetime;
 use protocol::xep::full_text;
 use std::fmt::Write as _;
 
@@ -32,7 +32,7 @@ pub(super) struct Query {
 /// All queries.
 pub(super) fn all(messages: &Messages) -> Vec<Query> {
     let middle = messages.middle();
-    let date = format_micros(messages.time(middle));
+    let date = datetime::format(messages.time(middle));
     let with = |number| ("with", peer(number));
     let words = |name, text| Query {
         has_words: true,

@@ -290,5 +290,5 @@ impl Negotiation {
 fn token_element(issued: IssuedToken) -> Element {
     Element::new("token", ns::FAST)
         .attr("token", issued.token)
-        .attr("expiry", datetime::format_micros(issued.expires_at.as_microsecond()))
+        .attr("expiry", datetime::format(issued.expires_at))
 }

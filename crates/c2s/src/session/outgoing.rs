@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, future::poll_fn, mem, task::Poll, time::Duration};
 
+use jiff::Timestamp;
 use protocol::{Kind, StreamError};
 use router::{Delivery, Direction};
 use stream::Outbox;
@@ -85,7 +86,7 @@ impl ConnectedStream {
     /// Writes the due stanzas. Each stays in the bound stream, which gives it back if this task fails.
     fn write_due(&mut self) {
         let clock = self.server.router.storage().clock();
-        let now = clock.now_micros();
+        let now = clock.now();
         self.record_delivery_time(now);
         while let Some(delivery) = self.bound.due.front_mut() {
             delivery.add_delay_if_late(now, clock);
@@ -104,7 +105,7 @@ impl ConnectedStream {
 
     /// Records the age of the first due message. One for each write costs little beside the write itself. Messages from
     /// before this connection have waited for the client, not for the server.
-    fn record_delivery_time(&self, now: i64) {
+    fn record_delivery_time(&self, now: Timestamp) {
         let messages = self
             .bound
             .due
@@ -113,8 +114,8 @@ impl ConnectedStream {
         let mut times = messages.map(|due| due.sent_at(self.server.router.storage().clock()));
         if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
             // The clock of another node may be ahead.
-            let micros = u64::try_from(now - sent_at).unwrap_or(0);
-            monitoring::DELIVERY_TIME.record(Duration::from_micros(micros));
+            let latency = Duration::try_from(now.duration_since(sent_at)).unwrap_or_default();
+            monitoring::DELIVERY_TIME.record(latency);
         }
     }
 

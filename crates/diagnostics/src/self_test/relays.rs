@@ -73,7 +73,7 @@ impl Relay {
             credentials: credentials.map(|(username, password)| Credentials {
                 username: username.to_owned(),
                 password: password.to_owned(),
-                expires: 0,
+                expires: jiff::Timestamp::UNIX_EPOCH,
             }),
         })
     }

@@ -4,6 +4,7 @@
 //! no message that anybody has already received: see `Context::complete_log`. Searches for words are in `search`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use limits::{Bound, Budget, Limit, Unit};
 use protocol::{
@@ -181,7 +182,7 @@ impl Archive<'_> {
     /// `<metadata/>`, from [`Self::ends`].
     pub(super) fn metadata(cx: &Context, ends: Option<storage::ArchiveEnds>) -> Element {
         let clock = cx.storage().clock();
-        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.micros_of(id))));
+        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.time_of(id))));
         let ends = ends
             .as_ref()
             .map(|ends| ends.each_ref().map(|(id, at)| (id.as_str(), *at)));
@@ -194,10 +195,10 @@ impl Archive<'_> {
         let mut filter = ArchiveFilter {
             after: query
                 .start
-                .map(|start| LogId::from_raw(clock.first_id_at(storage::time(start)).raw() - 1)),
+                .map(|start| LogId::from_raw(clock.first_id_at(start).raw() - 1)),
             before: query
                 .end
-                .map(|end| clock.end_id_at(storage::time(end.saturating_add(1)))),
+                .map(|end| clock.end_id_at(storage::later(end, Duration::from_micros(1)))),
             peer: query.with.as_ref().map(|with| with.bare_str().to_owned()),
             peer_resource: query.with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
@@ -340,7 +341,7 @@ impl Archive<'_> {
         let result = |row: &StoredMessage| {
             let message = (self.message_of)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
-            let (id, at) = (row.id.to_string(), clock.micros_of(row.id));
+            let (id, at) = (row.id.to_string(), clock.time_of(row.id));
             stanza
                 .children
                 .push(mam::result(query.id.as_deref(), &id, at, &message));

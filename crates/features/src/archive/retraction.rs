@@ -144,7 +144,7 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
     let original = Stanza::parse(&found.stanza).ok();
     if let Some(original) = original.filter(|original| !is_tombstone(original)) {
         let mut bytes = Vec::new();
-        retraction::tombstone(&original, &message, log.clock().micros_of(row.id)).write_standalone(&mut bytes);
+        retraction::tombstone(&original, &message, log.clock().time_of(row.id)).write_standalone(&mut bytes);
         log.replace_archived(row.owner, found.id, &bytes).await?;
     }
     Ok(())

@@ -241,7 +241,7 @@ async fn results_are_filtered_by_the_other_party_time_and_id() {
     }
     let page = query(&mut romeo, &[], "").await.expect("a page");
     let (ids, at) = (page.ids(), |index: usize| {
-        protocol::xep::datetime::format_micros(page.results[index].2)
+        protocol::xep::datetime::format(storage::time(page.results[index].2))
     });
     let (second, fourth) = (at(1), at(3));
     for (fields, expected) in [

@@ -43,7 +43,8 @@ fn services(answer: &Element) -> Vec<(String, String, bool)> {
             let username = attr(service, "username");
             let expected = username.split_once(':').and_then(|(expires, account)| {
                 assert_eq!(account, "romeo@localhost");
-                Some(Credentials::new("north", account, expires.parse().ok()?).password)
+                let expires = jiff::Timestamp::from_second(expires.parse().ok()?).ok()?;
+                Some(Credentials::new("north", account, expires).password)
             });
             let is_signed = expected.is_some_and(|expected| expected == attr(service, "password"));
             (attr(service, "type"), attr(service, "port"), is_signed)

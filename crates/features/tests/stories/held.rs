@@ -303,7 +303,7 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
     assert_eq!((got.len(), got[0].kind), (1, Kind::Message(MessageType::Normal)));
     let delays = got[0].children.iter().filter(|child| child.is("delay", ns::DELAY));
     let delays: Vec<_> = delays.map(|child| child.to_element().to_xml()).collect();
-    let expected = Delay::since("localhost".parse().unwrap(), at.as_microsecond()).because("Held");
+    let expected = Delay::new("localhost".parse().unwrap(), at).because("Held");
     assert_eq!(delays, [expected.to_element().to_xml()]);
 }
 

@@ -64,7 +64,7 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
 /// A message as the result of a query.
 fn result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
-    let result = mam::result(None, &row.id.to_string(), clock.micros_of(row.id), &message);
+    let result = mam::result(None, &row.id.to_string(), clock.time_of(row.id), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
 }
 

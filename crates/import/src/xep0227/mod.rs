@@ -152,7 +152,7 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
             if bytes > PORTABLE_MAX_BYTES {
                 return Err(too_large());
             }
-            let stanza = write::dated(&row.stanza, storage.clock().micros_of(row.id), jid.domain());
+            let stanza = write::dated(&row.stanza, storage.clock().time_of(row.id), jid.domain());
             data.messages.push((row.peer, stanza));
         }
     }

@@ -1,6 +1,7 @@
 //! Writer for XEP-0227 documents.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use jiff::Timestamp;
 use protocol::{Element, Stanza, ns, stream::tree, xep::datetime};
 use storage::{RosterItem, ScramKeys};
 
@@ -86,14 +87,14 @@ fn stanza(xml: &[u8]) -> Option<Element> {
 }
 
 /// Adds the time of arrival (XEP-0203) to a message that has none.
-pub(super) fn dated(xml: &[u8], at: i64, domain: &str) -> Vec<u8> {
+pub(super) fn dated(xml: &[u8], at: Timestamp, domain: &str) -> Vec<u8> {
     let stanza = Stanza::parse(xml).ok();
     let Some(stanza) = stanza.filter(|stanza| !stanza.has("delay", ns::DELAY)) else {
         return xml.to_vec();
     };
     let delay = Element::new("delay", ns::DELAY)
         .attr("from", domain)
-        .attr("stamp", datetime::format_micros(at));
+        .attr("stamp", datetime::format(at));
     let mut dated = Vec::new();
     stanza.child(&delay).write_standalone(&mut dated);
     dated

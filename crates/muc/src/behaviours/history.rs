@@ -1,7 +1,9 @@
 //! Old messages for users who enter (XEP-0045 §7.2.13).
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use protocol::Stanza;
 use storage::{LogId, ServerClock};
 
@@ -15,11 +17,11 @@ use crate::{
 /// Sends the sender the last messages, within the limits of the room and of the request.
 pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
     let clock = &request.facts.clock;
-    let (count, earliest) = range(request.room, limits, clock.micros_of(request.now));
+    let (count, earliest) = range(request.room, limits, clock.time_of(request.now));
     let mut bytes_left = limits.bytes.unwrap_or(usize::MAX);
     let messages: Vec<Stanza> = newest_first(request.room)
         .take(count)
-        .take_while(|message| clock.micros_of(message.id) >= earliest)
+        .take_while(|message| clock.time_of(message.id) >= earliest)
         .map(|message| message.old(&request.room.address, clock))
         .take_while(|message| {
             let rest = bytes_left.checked_sub(message.to_xml().len());
@@ -34,17 +36,19 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
 
 /// Whether somebody who enters with these limits may get older messages than those in memory.
 pub(crate) fn needs_older(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
-    let (count, earliest) = range(room, limits, clock.micros_of(now));
-    let has_earlier = newest_first(room).any(|message| clock.micros_of(message.id) < earliest);
+    let (count, earliest) = range(room, limits, clock.time_of(now));
+    let has_earlier = newest_first(room).any(|message| clock.time_of(message.id) < earliest);
     limits.bytes != Some(0) && !has_earlier && newest_first(room).count() < count
 }
 
-/// Number of messages for somebody who enters, and the time of the earliest, in microseconds since 1970.
-fn range(room: &RoomState, limits: HistoryLimits, now: i64) -> (usize, i64) {
+/// Number of messages for somebody who enters, and the time of the earliest.
+fn range(room: &RoomState, limits: HistoryLimits, now: Timestamp) -> (usize, Timestamp) {
     let room_max = usize::try_from(room.config.history_max).unwrap_or(usize::MAX);
     let count = limits.stanzas.map_or(room_max, |stanzas| stanzas.min(room_max));
-    let within_secs = limits.secs.map(|secs| now - i64::from(secs) * 1_000_000);
-    (count, within_secs.max(limits.since).unwrap_or(i64::MIN))
+    let within_secs = limits
+        .secs
+        .map(|secs| storage::earlier(now, Duration::from_secs(u64::from(secs))));
+    (count, within_secs.max(limits.since).unwrap_or(Timestamp::MIN))
 }
 
 fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<Logged>> {

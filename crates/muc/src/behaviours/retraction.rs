@@ -36,7 +36,7 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     }
     let notes = [
         retracted(request).maybe_attr("id", request.stanza.id.as_deref()),
-        retraction::old_note(&message.stanza, request.facts.clock.micros_of(request.now)),
+        retraction::old_note(&message.stanza, request.facts.clock.time_of(request.now)),
     ];
     replace(request, &message, &notes);
     let old = request
@@ -70,7 +70,7 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
         new(retracted(request)),
         old(retraction::old_note(
             &message.stanza,
-            request.facts.clock.micros_of(request.now),
+            request.facts.clock.time_of(request.now),
         )),
     ];
     replace(request, &message, &notes);
@@ -109,10 +109,7 @@ fn apply_to(id: &str) -> Element {
 
 /// Note that a message was retracted now.
 fn retracted(request: &RoomRequest<'_>) -> Element {
-    Element::new("retracted", ns::RETRACT).attr(
-        "stamp",
-        datetime::format_micros(request.facts.clock.micros_of(request.now)),
-    )
+    Element::new("retracted", ns::RETRACT).attr("stamp", datetime::format(request.facts.clock.time_of(request.now)))
 }
 
 /// Element that names the moderator. An administrator of the server is in no room, so the room itself is named.

@@ -1,5 +1,7 @@
 //! XEP-0494: Client Access Management. The list of clients that can log in to an account.
 
+use jiff::Timestamp;
+
 use super::datetime;
 use crate::{Element, ns};
 
@@ -10,10 +12,10 @@ pub struct Client {
     pub id: String,
     /// Whether it has a session.
     pub is_connected: bool,
-    /// Time of the first login, in microseconds since 1970.
-    pub first_seen: i64,
-    /// Time of the last use, in microseconds since 1970.
-    pub last_seen: i64,
+    /// Time of the first login.
+    pub first_seen: Timestamp,
+    /// Time of the last use.
+    pub last_seen: Timestamp,
     /// Whether it knows the password.
     pub knows_password: bool,
     /// Whether it has a token for later logins (XEP-0484).
@@ -49,8 +51,8 @@ impl Client {
             .attr("connected", if self.is_connected { "true" } else { "false" })
             .attr("id", &self.id)
             .attr("type", "session")
-            .child(leaf("first-seen").text(datetime::format_micros(self.first_seen)))
-            .child(leaf("last-seen").text(datetime::format_micros(self.last_seen)))
+            .child(leaf("first-seen").text(datetime::format(self.first_seen)))
+            .child(leaf("last-seen").text(datetime::format(self.last_seen)))
             .child(leaf("auth").children_from(auth))
             .child(leaf("permission").attr("status", "unrestricted"))
             .child(leaf("user-agent").children_from(software.into_iter().chain(device)))
@@ -70,8 +72,8 @@ mod tests {
         let client = Client {
             id: "7".to_owned(),
             is_connected: true,
-            first_seen: 1_680_791_168_000_000,
-            last_seen: 1_680_791_845_000_000,
+            first_seen: Timestamp::constant(1_680_791_168, 0),
+            last_seen: Timestamp::constant(1_680_791_845, 0),
             knows_password: true,
             has_token: false,
             software: Some("Gajim".to_owned()),

@@ -12,13 +12,6 @@ pub fn format(time: Timestamp) -> String {
     }
 }
 
-/// Formats a time in microseconds since 1970. A time outside of the calendar becomes its first or last moment.
-#[must_use]
-pub fn format_micros(micros: i64) -> String {
-    let end = if micros < 0 { Timestamp::MIN } else { Timestamp::MAX };
-    format(Timestamp::from_microsecond(micros).unwrap_or(end))
-}
-
 /// Parses `CCYY-MM-DDThh:mm:ss[.sss]TZD` (XEP-0082 §3.2).
 #[must_use]
 pub fn parse(text: &str) -> Option<Timestamp> {

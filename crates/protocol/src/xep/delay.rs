@@ -27,21 +27,12 @@ impl Delay {
         }
     }
 
-    /// Creates a delay from a time in microseconds since 1970, UTC.
+    /// Creates a delay without an entity.
     #[must_use]
-    pub fn since(from: Jid, unix_micros: i64) -> Self {
-        Self::new(
-            from,
-            Timestamp::from_microsecond(unix_micros).unwrap_or(Timestamp::UNIX_EPOCH),
-        )
-    }
-
-    /// Creates a delay without an entity, from a time in microseconds since 1970, UTC.
-    #[must_use]
-    pub fn at(unix_micros: i64) -> Self {
+    pub fn at(stamp: Timestamp) -> Self {
         Self {
             from: None,
-            stamp: Timestamp::from_microsecond(unix_micros).unwrap_or(Timestamp::UNIX_EPOCH),
+            stamp,
             reason: None,
         }
     }

@@ -3,8 +3,8 @@
 use std::{fmt, net::Ipv6Addr, str::FromStr};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use jiff::Timestamp;
 
-use super::datetime;
 use crate::{Element, sasl::scram::Hash};
 
 /// A STUN or TURN server. Its text is a URI as in RFC 7064 and RFC 7065: `turn:turn.example.org:3478?transport=udp`.
@@ -54,8 +54,8 @@ pub struct Credentials {
     pub username: String,
     /// Signature of the user name.
     pub password: String,
-    /// End of validity, in seconds since 1970, UTC.
-    pub expires: i64,
+    /// End of validity.
+    pub expires: Timestamp,
 }
 
 impl ExternalService {
@@ -111,11 +111,11 @@ impl Transport {
 }
 
 impl Credentials {
-    /// Credentials for an account until `expires`, in seconds since 1970. TURN servers check them with the same secret,
+    /// Credentials for an account until `expires`. TURN servers check them with the same secret,
     /// without asking this server (draft-uberti-behave-turn-rest-00 §2.2).
     #[must_use]
-    pub fn new(secret: &str, account: &str, expires: i64) -> Self {
-        let username = format!("{expires}:{account}");
+    pub fn new(secret: &str, account: &str, expires: Timestamp) -> Self {
+        let username = format!("{}:{account}", expires.as_second());
         let signature = Hash::Sha1.hmac(secret.as_bytes(), &[username.as_bytes()]);
         Self {
             password: STANDARD.encode(&*signature),
@@ -131,10 +131,7 @@ impl Credentials {
             .attr("restricted", "true")
             .attr("username", &self.username)
             .attr("password", &self.password)
-            .attr(
-                "expires",
-                datetime::format_micros(self.expires.saturating_mul(1_000_000)),
-            )
+            .attr("expires", format!("{:.0}", self.expires))
     }
 }
 
@@ -250,7 +247,7 @@ mod tests {
     /// The password was computed with Python's `hmac` module.
     #[test]
     fn credentials_are_signed_with_the_secret() {
-        let credentials = Credentials::new("north", "romeo@montague.lit", 1_433_895_918);
+        let credentials = Credentials::new("north", "romeo@montague.lit", Timestamp::constant(1_433_895_918, 0));
         assert_eq!(credentials.username, "1433895918:romeo@montague.lit");
         assert_eq!(credentials.password, "EECLEmHEzJEMHf8pMa238JbOXF0=");
         let service: ExternalService = "turn:example.org".parse().expect("it is valid");

@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn a_wrapped_stanza_is_canonical_and_can_be_unwrapped() {
         let message = Stanza::parse(MESSAGE.as_bytes()).unwrap();
-        let delay = Delay::since("b".parse().unwrap(), 0);
+        let delay = Delay::new("b".parse().unwrap(), jiff::Timestamp::UNIX_EPOCH);
         for delay in [None, Some(&delay)] {
             let wrapper = Element::new("sent", "urn:w").attr("id", "'");
             let child = wrap(&wrapper, delay, &message);

@@ -1,5 +1,7 @@
 //! XEP-0363: HTTP File Upload. Requests for slots, and the answers.
 
+use jiff::Timestamp;
+
 use super::{
     data_forms::{Field, FieldKind, Form, FormKind},
     datetime,
@@ -63,10 +65,10 @@ pub fn too_large(text: String, max_bytes: u64) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text).with_application(details)
 }
 
-/// Error for an account that has to wait until this time, in microseconds since 1970 (§6).
+/// Error for an account that has to wait until this time (§6).
 #[must_use]
-pub fn retry(text: String, at: i64) -> StanzaError {
-    let details = Element::new("retry", ns::HTTP_UPLOAD).attr("stamp", datetime::format_micros(at));
+pub fn retry(text: String, at: Timestamp) -> StanzaError {
+    let details = Element::new("retry", ns::HTTP_UPLOAD).attr("stamp", datetime::format(at));
     StanzaError::with_text(Condition::ResourceConstraint, text).with_application(details)
 }
 
@@ -115,7 +117,7 @@ mod tests {
         );
         let error = too_large("no".to_owned(), 5).to_element().to_xml();
         assert!(error.contains("<max-file-size>5</max-file-size>"), "{error}");
-        let error = retry("no".to_owned(), 0).to_element().to_xml();
+        let error = retry("no".to_owned(), Timestamp::UNIX_EPOCH).to_element().to_xml();
         assert!(error.contains("stamp='1970-01-01T00:00:00Z'"), "{error}");
         assert!(limits(5).to_element().to_xml().contains("<value>5</value>"));
     }

@@ -1,5 +1,7 @@
 //! XEP-0313: Message Archive Management, and XEP-0441: its preferences.
 
+use jiff::Timestamp;
+
 use super::{
     data_forms::{Field, FieldKind, Form, FormKind},
     datetime,
@@ -28,10 +30,10 @@ pub struct Query {
     pub id: Option<String>,
     /// Other party of the messages.
     pub with: Option<Jid>,
-    /// Time of the earliest message, in microseconds since 1970.
-    pub start: Option<i64>,
-    /// Time of the latest message, in microseconds since 1970.
-    pub end: Option<i64>,
+    /// Time of the earliest message.
+    pub start: Option<Timestamp>,
+    /// Time of the latest message.
+    pub end: Option<Timestamp>,
     /// ID of the message before the first result.
     pub after_id: Option<String>,
     /// ID of the message after the last result.
@@ -103,9 +105,8 @@ impl Query {
     }
 }
 
-fn time(text: &str) -> Result<i64, StanzaError> {
-    let time = datetime::parse(text).ok_or_else(|| invalid("a time does not have the format of XEP-0082"))?;
-    Ok(time.as_microsecond())
+fn time(text: &str) -> Result<Timestamp, StanzaError> {
+    datetime::parse(text).ok_or_else(|| invalid("a time does not have the format of XEP-0082"))
 }
 
 fn invalid(text: &'static str) -> StanzaError {
@@ -149,9 +150,9 @@ pub fn query_form(has_text: bool) -> Element {
 }
 
 /// Content of the stanza that returns a message to a client (§4.2). `query` is the ID of the query, `id` that of the
-/// message, and `received_at` its time in microseconds since 1970.
+/// message, and `received_at` its time.
 #[must_use]
-pub fn result(query: Option<&str>, id: &str, received_at: i64, message: &Stanza) -> Child {
+pub fn result(query: Option<&str>, id: &str, received_at: Timestamp, message: &Stanza) -> Child {
     let result = Element::new("result", ns::MAM)
         .maybe_attr("queryid", query)
         .attr("id", id);
@@ -178,14 +179,13 @@ impl End {
     }
 }
 
-/// `<metadata/>`: ID and time of the first and of the last message of an archive (§5). The times are in microseconds
-/// since 1970.
+/// `<metadata/>`: ID and time of the first and of the last message of an archive (§5).
 #[must_use]
-pub fn metadata(ends: Option<[(&str, i64); 2]>) -> Element {
-    let end = |name: &str, (id, at): (&str, i64)| {
+pub fn metadata(ends: Option<[(&str, Timestamp); 2]>) -> Element {
+    let end = |name: &str, (id, at): (&str, Timestamp)| {
         Element::new(name, ns::MAM)
             .attr("id", id)
-            .attr("timestamp", datetime::format_micros(at))
+            .attr("timestamp", datetime::format(at))
     };
     let ends = ends.map(|[first, last]| [end("start", first), end("end", last)]);
     Element::new("metadata", ns::MAM).children_from(ends.into_iter().flatten())
@@ -292,7 +292,7 @@ mod tests {
                 &[("with", "Juliet@capulet.lit"), ("start", "1970-01-01T00:00:01Z")],
                 Ok(Query {
                     with: Some("juliet@capulet.lit".parse().unwrap()),
-                    start: Some(1_000_000),
+                    start: Some(Timestamp::constant(1, 0)),
                     ..default()
                 }),
             ),
@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn results_and_their_end_are_written() {
         let message = Stanza::parse(b"<message from='a@b'><body>hi</body></message>").unwrap();
-        let result = result(Some("q"), "1", 0, &message);
+        let result = result(Some("q"), "1", Timestamp::UNIX_EPOCH, &message);
         assert_eq!(
             std::str::from_utf8(result.bytes()).unwrap(),
             "<result xmlns='urn:xmpp:mam:2' queryid='q' id='1'><forwarded xmlns='urn:xmpp:forward:0'>\
@@ -391,7 +391,11 @@ mod tests {
         );
         assert_eq!(metadata(None).to_xml(), "<metadata xmlns='urn:xmpp:mam:2'/>");
         assert_eq!(
-            metadata(Some([("a", 0), ("b", 1)])).to_xml(),
+            metadata(Some([
+                ("a", Timestamp::UNIX_EPOCH),
+                ("b", Timestamp::constant(0, 1_000))
+            ]))
+            .to_xml(),
             "<metadata xmlns='urn:xmpp:mam:2'><start id='a' timestamp='1970-01-01T00:00:00Z'/>\
              <end id='b' timestamp='1970-01-01T00:00:00.000001Z'/></metadata>"
         );

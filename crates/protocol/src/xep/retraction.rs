@@ -2,6 +2,8 @@
 //!
 //! Clients use two forms: `<retract/>`, and the older `<apply-to/>` of XEP-0422 with a `<retract/>` inside.
 
+use jiff::Timestamp;
+
 use super::datetime;
 use crate::{Child, Element, Stanza, ns};
 
@@ -34,22 +36,22 @@ pub fn origin_id(message: &Stanza) -> Option<String> {
     message.find("origin-id", ns::STANZA_IDS)?.attr("id")
 }
 
-/// The old form of the note that replaces `original`, which was retracted at this time (microseconds since 1970).
+/// The old form of the note that replaces `original`, which was retracted at this time.
 #[must_use]
-pub fn old_note(original: &Stanza, retracted_at: i64) -> Element {
+pub fn old_note(original: &Stanza, retracted_at: Timestamp) -> Element {
     let id = origin_id(original).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
     Element::new("retracted", ns::OLD_RETRACT)
-        .attr("stamp", datetime::format_micros(retracted_at))
+        .attr("stamp", datetime::format(retracted_at))
         .children_from(id)
 }
 
 /// The message that replaces `original` in an archive. `retraction` is the message that retracts it, received at this
-/// time (microseconds since 1970).
+/// time.
 #[must_use]
-pub fn tombstone(original: &Stanza, retraction: &Stanza, retracted_at: i64) -> Stanza {
+pub fn tombstone(original: &Stanza, retraction: &Stanza, retracted_at: Timestamp) -> Stanza {
     let retracted = Element::new("retracted", ns::RETRACT)
         .attr("id", retraction.id.as_deref().unwrap_or_default())
-        .attr("stamp", datetime::format_micros(retracted_at));
+        .attr("stamp", datetime::format(retracted_at));
     let notes = [retracted, old_note(original, retracted_at)];
     Stanza {
         children: notes.iter().map(Child::from_element).collect(),
@@ -71,7 +73,7 @@ mod tests {
         assert_eq!(retracted_id(&retraction).as_deref(), Some("1"));
         assert_eq!(retracted_id(&original), None);
         assert_eq!(
-            tombstone(&original, &retraction, 0).to_xml(),
+            tombstone(&original, &retraction, Timestamp::UNIX_EPOCH).to_xml(),
             "<message from='a@b/c' to='d@e' id='1' type='chat'>\
              <retracted xmlns='urn:xmpp:message-retract:1' id='2' stamp='1970-01-01T00:00:00Z'/>\
              <retracted xmlns='urn:xmpp:message-retract:0' stamp='1970-01-01T00:00:00Z'/></message>"

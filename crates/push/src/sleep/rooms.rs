@@ -290,7 +290,8 @@ impl Rejoin for EnteredRoom {
         entry.children.extend(others.into_iter().cloned());
         let first = first.first().map(|x| x.to_element());
         let password = first.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
-        let history = Element::new("history", ns::MUC).attr("since", datetime::format_micros(self.complete_until));
+        let history =
+            Element::new("history", ns::MUC).attr("since", datetime::format(storage::time(self.complete_until)));
         entry.child(&Element::new("x", ns::MUC).children_from(password).child(history))
     }
 }

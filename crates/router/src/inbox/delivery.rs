@@ -1,5 +1,6 @@
 //! Stanzas as an inbox takes them.
 
+use jiff::Timestamp;
 use protocol::Stanza;
 use storage::{Clock, LogId, ServerClock, SystemClock};
 
@@ -54,20 +55,20 @@ impl Delivery {
         }
     }
 
-    /// The time at which the stanza was sent, in microseconds since 1970.
+    /// The time at which the stanza was sent.
     #[must_use]
-    pub fn sent_at(&self, clock: &ServerClock) -> i64 {
+    pub fn sent_at(&self, clock: &ServerClock) -> Timestamp {
         if self.has_system_time {
-            clock.adjust(self.sent_id.timestamp())
+            storage::time(clock.adjust(self.sent_id.timestamp()))
         } else {
-            clock.micros_of(self.sent_id)
+            clock.time_of(self.sent_id)
         }
     }
 
     /// The ID that keeps the stanza's time and position if it is stored later.
     pub fn storable_id(&self, clock: &ServerClock) -> LogId {
         if self.has_system_time {
-            clock.end_id_at(storage::time(self.sent_at(clock)))
+            clock.end_id_at(self.sent_at(clock))
         } else {
             self.sent_id
         }
