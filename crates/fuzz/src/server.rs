@@ -118,7 +118,7 @@ impl Server {
             id: full.resource()?.into(),
             software: None,
             device: None,
-            bound_at_micros: 0,
+            bound_at: storage::time(0),
             credentials_version: row.map_or(0, |row| row.credentials_version),
             revocations_version: 0,
             is_bind2: false,

@@ -46,7 +46,7 @@ pub struct Account {
     pub is_self_test: bool,
     /// Limits of a guest, or of an account that its user has registered. A login sets them.
     pub(crate) young: ArcSwapOption<YoungLimits>,
-    /// End of its youth in microseconds since 1970, as a login or the database has told. `None` if neither was asked.
+    /// End of its youth, as a login or the database has told. `None` if neither was asked.
     pub(crate) young_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
     /// Addresses that the user has written to. Those of the database are added with the profile.

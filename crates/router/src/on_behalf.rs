@@ -71,7 +71,7 @@ impl Router {
             id: Box::default(),
             software: None,
             device: None,
-            bound_at_micros: self.storage().now_micros(),
+            bound_at: self.storage().now(),
             credentials_version: 0,
             revocations_version: 0,
             is_bind2: false,

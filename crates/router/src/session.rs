@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StreamError};
 use storage::{AccountAccess, LogId};
@@ -110,8 +111,8 @@ pub struct ClientInfo {
     pub software: Option<Box<str>>,
     /// Name of the device (XEP-0388 `<device/>`).
     pub device: Option<Box<str>>,
-    /// Time of the resource binding, in microseconds since 1970, UTC.
-    pub bound_at_micros: i64,
+    /// Time of the resource binding.
+    pub bound_at: Timestamp,
     /// Version of the account's credentials at the login; 0 for guests.
     pub credentials_version: i64,
     /// [`storage::Login::revocations_version`] at the login; 0 for guests.
@@ -250,7 +251,7 @@ impl Session {
             has_been_available: self.has_been_available(),
             is_interested: self.is_interested(),
             has_carbons: self.has_carbons(),
-            bound_at_micros: self.client.bound_at_micros,
+            bound_at: self.client.bound_at,
         }
     }
 

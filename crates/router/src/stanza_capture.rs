@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::Stanza;
 use storage::{Clock, SystemClock};
@@ -37,8 +38,8 @@ pub enum Direction {
 pub struct CapturedStanza {
     /// Number of the stanza since the recording started, from 1.
     pub number: u64,
-    /// Time, in microseconds since 1970, UTC.
-    pub at_micros: i64,
+    /// When the stanza was captured.
+    pub at: Timestamp,
     /// Direction.
     pub direction: Direction,
     /// The stanza. Its children are shared, not copied.
@@ -134,7 +135,7 @@ impl Recording {
         self.bytes += stanza.size();
         self.stanzas.push_back(CapturedStanza {
             number: self.count,
-            at_micros: SystemClock.now_micros(),
+            at: SystemClock.now(),
             direction,
             stanza: stanza.clone(),
         });

@@ -110,7 +110,7 @@ impl Negotiation {
                 .device
                 .clone()
                 .filter(|_| authenticated.device.is_none()),
-            bound_at_micros: SystemClock.now_micros(),
+            bound_at: SystemClock.now(),
             credentials_version: authenticated.credentials_version,
             revocations_version: authenticated.revocations_version,
             is_bind2: false,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cluster::{CacheDescription, DirectoryEntry, NodeId};
+use jiff::Timestamp;
 use protocol::Jid;
 use router::SessionEntry;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ pub(super) struct EntryValue {
     has_been_available: bool,
     is_interested: bool,
     has_carbons: bool,
-    bound_at_micros: i64,
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    bound_at: Timestamp,
 }
 
 /// Key of a session: its full JID.
@@ -36,7 +38,7 @@ pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
         has_been_available: session.has_been_available,
         is_interested: session.is_interested,
         has_carbons: session.has_carbons,
-        bound_at_micros: session.bound_at_micros,
+        bound_at: session.bound_at,
     };
     DirectoryEntry {
         key: key(&session.jid),
@@ -58,7 +60,7 @@ pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
         has_been_available: fields.has_been_available,
         is_interested: fields.is_interested,
         has_carbons: fields.has_carbons,
-        bound_at_micros: fields.bound_at_micros,
+        bound_at: fields.bound_at,
     })
 }
 
@@ -113,7 +115,7 @@ mod tests {
                 has_been_available: true,
                 is_interested: false,
                 has_carbons: true,
-                bound_at_micros: 1_790_000_000_000_000,
+                bound_at: storage::time(1_790_000_000_000_000),
             };
             assert_eq!(read(&write(&session)), Some(session));
         }

@@ -175,7 +175,7 @@ impl SessionControl for LocalSessions {
     }
 
     fn list(&self) -> Vec<SessionInfo> {
-        let now = SystemClock.now_micros();
+        let now = SystemClock.now();
         self.0
             .directory()
             .all()

@@ -80,17 +80,16 @@ const TEXT_CHARS_MAX: usize = 200;
 
 impl SessionInfo {
     /// Data of a session without its presence.
-    pub(crate) fn of(session: &Session, now_micros: i64) -> Self {
+    pub(crate) fn of(session: &Session, now: Timestamp) -> Self {
         let (client, stats) = (&session.client, &session.stats);
         let (traffic, silent) = (stats.traffic(), stats.silent());
-        let silent = i64::try_from(silent.as_micros()).unwrap_or(i64::MAX);
         Self {
             jid: session.jid.to_string(),
             address: session.address().to_string(),
             encrypted: client.is_encrypted,
             mechanism: client.mechanism.to_owned(),
             priority: session.priority(),
-            bound_at: time(client.bound_at_micros),
+            bound_at: client.bound_at,
             tls: client.tls.map(|tls| tls.version.to_owned()),
             // rustls has its own names for the cipher suites of TLS 1.3.
             cipher: client.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
@@ -102,7 +101,7 @@ impl SessionInfo {
             },
             is_connected: stats.is_connected(),
             is_inactive: stats.is_inactive(),
-            heard_at: time(now_micros.saturating_sub(silent)),
+            heard_at: time(storage::earlier(now, silent).as_microsecond()),
             stanzas_in: traffic.stanzas_in,
             stanzas_out: traffic.stanzas_out,
             bytes_in: traffic.bytes_in,

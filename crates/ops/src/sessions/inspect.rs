@@ -212,7 +212,7 @@ fn read(session: &Session, after: u64) -> Inspected {
         .take(STANZAS_MAX)
         .map(|recorded| InspectedStanza {
             number: recorded.number,
-            at: time(recorded.at_micros),
+            at: recorded.at,
             is_in: recorded.direction == Direction::In,
             xml: masked_xml(&recorded.stanza, recording.shows_text),
         });

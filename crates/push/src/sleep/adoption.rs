@@ -272,7 +272,7 @@ impl Hibernator {
     /// `other` is a new session with the same full JID.
     pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
         let is_recorded = sleep_state(session).lock().is_recorded;
-        let is_adopted = is_recorded && other.bound_at_micros == session.client.bound_at_micros;
+        let is_adopted = is_recorded && other.bound_at == session.client.bound_at;
         if is_adopted {
             sleep_state(session).lock().ending = Ending::AdoptedElsewhere;
             let text = "the server was cut off from its cluster";

@@ -110,7 +110,7 @@ impl Record {
             id: self.client_id.clone(),
             software: self.software.clone(),
             device: self.device.clone(),
-            bound_at_micros: self.entry.bound_at_micros,
+            bound_at: self.entry.bound_at,
             credentials_version: self.credentials_version,
             // An adopted session ends with its push registration, which logging the device out deletes.
             revocations_version: i64::MAX,

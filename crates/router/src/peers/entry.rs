@@ -1,5 +1,6 @@
 //! Session as other nodes know it.
 
+use jiff::Timestamp;
 use protocol::Jid;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
@@ -23,8 +24,9 @@ pub struct SessionEntry {
     pub is_interested: bool,
     /// Whether the session gets copies of messages (XEP-0280).
     pub has_carbons: bool,
-    /// Time of resource binding, in microseconds since 1970, UTC.
-    pub bound_at_micros: i64,
+    /// Time of resource binding.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    pub bound_at: Timestamp,
 }
 
 impl SessionEntry {

@@ -346,5 +346,5 @@ fn cut_off() -> StreamError {
 
 /// Whether the first session was bound later. At the same time the higher node ID decides, so that both nodes agree.
 fn is_newer(one: &SessionEntry, other: &SessionEntry) -> bool {
-    (one.bound_at_micros, one.node) > (other.bound_at_micros, other.node)
+    (one.bound_at, one.node) > (other.bound_at, other.node)
 }

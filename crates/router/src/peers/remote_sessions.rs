@@ -237,7 +237,7 @@ mod tests {
             has_been_available: false,
             is_interested: false,
             has_carbons: false,
-            bound_at_micros: 0,
+            bound_at: storage::time(0),
         }
     }
 

@@ -115,7 +115,7 @@ impl Transfers {
         };
         let client = ClientInfo {
             id,
-            bound_at_micros: entry.bound_at_micros,
+            bound_at: entry.bound_at,
             ..client
         };
         let generation = self.session_table.next_generation();

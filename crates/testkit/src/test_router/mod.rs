@@ -188,7 +188,7 @@ impl Harness {
             id: jid(full).resource().unwrap_or_default().into(),
             software: None,
             device: None,
-            bound_at_micros: 0,
+            bound_at: storage::time(0),
             credentials_version: row.map_or(0, |row| row.credentials_version),
             revocations_version: 0,
             is_bind2: false,

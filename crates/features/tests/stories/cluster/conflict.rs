@@ -27,7 +27,7 @@ fn client_info() -> ClientInfo {
         id: Box::default(),
         software: None,
         device: None,
-        bound_at_micros: 0,
+        bound_at: storage::time(0),
         credentials_version: 0,
         revocations_version: 0,
         is_bind2: false,
