@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 use crate::db::{Db, Sql, Transaction, args};
 use crate::{AccountId, Cutoff, LogId, ServerClock, StorageError};
 
@@ -37,8 +39,8 @@ pub enum SleepChange {
 /// How far a server has woken devices for the messages of rooms.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WakeProgress {
-    /// Time in microseconds since 1970.
-    pub until: i64,
+    /// Devices have been woken for all messages up to this time.
+    pub until: Timestamp,
     /// Hashes of the last messages before that time.
     pub recent: Vec<u64>,
 }
@@ -111,7 +113,7 @@ impl Sleeping {
         };
         let recent = row.bytes(1)?;
         Ok(WakeProgress {
-            until: row.int(0)?,
+            until: row.time(0)?,
             recent: recent.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect(),
         })
     }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
 use protocol::{Condition, Jid, StreamCondition, StreamError};
 use router::{Account, Router, Session, SessionEntry, TransferredSession};
 use storage::{Clock, NodeStatus, Server, SleepingSession, StorageError, SystemClock, WakeProgress};
@@ -25,9 +26,9 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 const SHARE_TIME: Duration = Duration::from_secs(2);
 /// Time without a heartbeat after which a server outside of this cluster has failed, in milliseconds.
 const SILENCE_MAX_MILLIS: i64 = 30_000;
-/// Time before the failure of its node up to which a client with a connection is taken to have got everything, in
-/// microseconds. It is longer than the cluster needs to notice a failure.
-const CONNECTED_GAP_MICROS: i64 = 30_000_000;
+/// Time before the failure of its node up to which a client with a connection is taken to have got everything.
+/// It is longer than the cluster needs to notice a failure.
+const CONNECTED_GAP: Duration = Duration::from_secs(30);
 /// Days after which kept messages are deleted.
 const KEEP_DAYS: u32 = 30;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -182,9 +183,12 @@ impl Hibernator {
         mut record: Record,
         progress: &Arc<WakeProgress>,
     ) -> Result<(), Condition> {
-        let now = SystemClock.now_micros();
-        let had_connection = record.stream.lost.is_none().then_some(now - CONNECTED_GAP_MICROS);
-        let complete_until = had_connection.unwrap_or(0).max(progress.until).max(record.written_at);
+        let now = SystemClock.now();
+        let had_connection = record.stream.lost.is_none().then_some(now - CONNECTED_GAP);
+        let complete_until = had_connection
+            .unwrap_or(Timestamp::UNIX_EPOCH)
+            .max(progress.until)
+            .max(record.written_at);
         let session = self
             .session_table
             .new_session(record.entry.jid.clone(), account, record.client());
@@ -261,7 +265,7 @@ impl Hibernator {
         else {
             return false;
         };
-        let now = SystemClock.now_micros();
+        let now = SystemClock.now();
         let since = restore_stream(&session, &mut record.stream, now);
         router.on_disconnected(&session);
         self.start_adopted(router, &session, Sleeper::new(router, &session, since, now));
@@ -282,8 +286,8 @@ impl Hibernator {
     }
 }
 
-/// Gives an adopted session its stream. Returns the time since which it sleeps, in microseconds since 1970.
-fn restore_stream(session: &Session, stream: &mut Stream, now: i64) -> i64 {
+/// Gives an adopted session its stream. Returns the time since which it sleeps.
+fn restore_stream(session: &Session, stream: &mut Stream, now: Timestamp) -> Timestamp {
     let unknown = Lost {
         at: now,
         handled: None,

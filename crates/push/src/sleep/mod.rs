@@ -37,6 +37,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use jiff::Timestamp;
 use limits::Budget;
 use parking_lot::Mutex;
 use protocol::Jid;
@@ -153,8 +154,9 @@ struct Stream {
 /// The end of a stream's last connection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Lost {
-    /// Time in microseconds since 1970.
-    at: i64,
+    /// When the connection was lost.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    at: Timestamp,
     /// Number of the client's stanzas that were handled. Unknown if the node has failed before the connection.
     handled: Option<u32>,
     /// Stored messages that the client may have got: the number of each in the stream, and its row or its ID as a kept
@@ -177,8 +179,8 @@ pub struct Hibernator {
     /// Notified when sessions may have lost their node.
     nodes_changed: Notify,
     is_stopping: AtomicBool,
-    /// Start of this node, in microseconds since 1970.
-    started_at: i64,
+    /// Start of this node.
+    started_at: Timestamp,
 }
 
 impl Hibernator {
@@ -195,7 +197,7 @@ impl Hibernator {
             unwritten: Budget::new(&KEPT, kept::UNWRITTEN_BYTES_MAX, kept::UNWRITTEN_BYTES_MAX),
             nodes_changed: Notify::new(),
             is_stopping: AtomicBool::new(false),
-            started_at: SystemClock.now_micros(),
+            started_at: SystemClock.now(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use limits::{Batcher, Batches, Bound, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use router::{
@@ -29,9 +30,9 @@ const COMMIT_CHANGES: usize = 100;
 /// Pause after each write, in which the changes of a session add up. A client enters all its rooms at once.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time for which the progress names a message, in microseconds. Some rooms know the times of their history only to the
+/// Time for which the progress names a message. Some rooms know the times of their history only to the
 /// second, and their clocks differ from ours.
-const RECENT_MICROS: i64 = 5_000_000;
+const RECENT: Duration = Duration::from_secs(5);
 const RECENT_MAX: usize = 256;
 /// Time that a login or a sleeping session waits for the database.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,8 +57,8 @@ pub(super) struct Record {
     pub(super) snapshot: SessionSnapshot,
     pub(super) stream: Stream,
     pub(super) rooms: EnteredRooms,
-    /// Time in microseconds since 1970.
-    pub(super) written_at: i64,
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    pub(super) written_at: Timestamp,
     /// Whether its node has stopped in order. Otherwise stanzas may have been lost on their way there.
     pub(super) is_last: bool,
     address: SocketAddr,
@@ -83,7 +84,7 @@ impl Record {
             snapshot,
             stream: *stream,
             rooms,
-            written_at: SystemClock.now_micros(),
+            written_at: SystemClock.now(),
             is_last,
             address: session.address(),
             is_encrypted: client.is_encrypted,
@@ -122,16 +123,16 @@ impl Record {
 /// The last room messages for which this node has woken devices.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Their times in microseconds since 1970, and their fingerprints. The newest is first.
-    recent: VecDeque<(i64, u64)>,
+    /// Their times, and their fingerprints. The newest is first.
+    recent: VecDeque<(Timestamp, u64)>,
     is_queued: bool,
 }
 
 impl Progress {
     fn take(&mut self) -> WakeProgress {
-        let until = SystemClock.now_micros();
+        let until = SystemClock.now();
         self.is_queued = false;
-        self.recent.retain(|(at, _)| until - at < RECENT_MICROS);
+        self.recent.retain(|(at, _)| until < *at + RECENT);
         let recent = self.recent.iter().map(|(_, message)| *message).collect();
         WakeProgress { until, recent }
     }
@@ -277,7 +278,7 @@ impl Records {
         let mut progress = self.progress.lock();
         if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
             progress.recent.truncate(RECENT_MAX - 1);
-            progress.recent.push_front((SystemClock.now_micros(), message));
+            progress.recent.push_front((SystemClock.now(), message));
         }
         if !mem::replace(&mut progress.is_queued, true) {
             drop(progress);
@@ -386,7 +387,10 @@ mod tests {
     fn records_in_the_database_stay_readable() {
         let record = Record::decode(FIRST).expect("a new field needs a new variant of `Versioned`");
         assert_eq!((record.entry.jid.as_str(), record.stream.sleep_secs), ("b@h/p", 60));
-        assert_eq!((record.written_at, record.client().address.port()), (7, 80));
+        assert_eq!(
+            (record.written_at, record.client().address.port()),
+            (storage::time(7), 80)
+        );
         assert_eq!(frame::encode(&Versioned::First(record)), FIRST);
     }
 }

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use protocol::{
     Child, Condition, Element, ErrorType, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::datetime,
 };
@@ -137,7 +138,7 @@ impl EnteredRooms {
             }
             (News::Dropped, standing) => {
                 if !is_asleep && standing != Standing::Dropped {
-                    room.complete_until = SystemClock.now_micros();
+                    room.complete_until = SystemClock.now();
                 }
                 room.set_dropped();
             }
@@ -173,8 +174,8 @@ impl EnteredRooms {
         }
     }
 
-    /// Begins to watch the rooms. The session has their messages up to this time, in microseconds since 1970.
-    pub(super) fn watch(&mut self, complete_until: i64) {
+    /// Begins to watch the rooms. The session has their messages up to this time.
+    pub(super) fn watch(&mut self, complete_until: Timestamp) {
         for room in &mut self.0 {
             (room.attempts, room.due) = (0, Some(Instant::now() + PING_INTERVAL));
             match room.standing {
@@ -186,8 +187,8 @@ impl EnteredRooms {
 
     /// Notes that the session was on no node for a while. It enters its rooms again, to get what it has missed. After an
     /// orderly stop a ping is enough for a remote room: that has removed the session if it had something for it. The rooms
-    /// of this server have had no messages before `local_since`, in microseconds since 1970.
-    pub(super) fn note_absence(&mut self, was_orderly: bool, is_local: impl Fn(&Jid) -> bool, local_since: i64) {
+    /// of this server have had no messages before `local_since`.
+    pub(super) fn note_absence(&mut self, was_orderly: bool, is_local: impl Fn(&Jid) -> bool, local_since: Timestamp) {
         for room in self.0.iter_mut().filter(|room| room.standing == Standing::Occupant) {
             room.due = Some(Instant::now());
             if is_local(&room.occupant) {
@@ -249,7 +250,7 @@ impl Rejoin for EnteredRoom {
             has_archive: None,
             is_non_anonymous: false,
             strangers: Box::default(),
-            complete_until: 0,
+            complete_until: Timestamp::UNIX_EPOCH,
             due: None,
             attempts: 0,
             is_entry_open: false,
@@ -290,8 +291,7 @@ impl Rejoin for EnteredRoom {
         entry.children.extend(others.into_iter().cloned());
         let first = first.first().map(|x| x.to_element());
         let password = first.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
-        let history =
-            Element::new("history", ns::MUC).attr("since", datetime::format(storage::time(self.complete_until)));
+        let history = Element::new("history", ns::MUC).attr("since", datetime::format(self.complete_until));
         entry.child(&Element::new("x", ns::MUC).children_from(password).child(history))
     }
 }
@@ -439,7 +439,7 @@ mod tests {
         );
         rooms.note_sent(&parse(&format!("<presence to='{OCCUPANT}'>{x}</presence>")));
         rooms.note_news(&OCCUPANT.parse().unwrap(), &News::Entered, false);
-        rooms.watch(1_000_000);
+        rooms.watch(Timestamp::constant(1, 0));
         rooms
     }
 
@@ -498,7 +498,7 @@ mod tests {
         rooms.note_ping_answer(&error("iq", "cancel", "not-acceptable"));
 
         let mut moved: EnteredRooms = postcard::from_bytes(&postcard::to_allocvec(&rooms).unwrap()).unwrap();
-        moved.watch(1_000_000);
+        moved.watch(Timestamp::constant(1, 0));
         let inside = "<password>p</password><history since='1970-01-01T00:00:01Z'/>";
         let x = format!("<x xmlns='{}'>{inside}</x>", ns::MUC);
         let expected = parse(&format!("<presence to='{OCCUPANT}'><show>xa</show>{x}</presence>"));

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use jiff::Timestamp;
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StreamCondition, ns};
 use router::{
     BoxFuture, Delivery, HibernatedSession, InboxEvent, LostStream, Router, Session, SleepEvent, Step, must_see,
@@ -54,7 +55,7 @@ impl Hibernator {
         session: &Arc<Session>,
         stream: LostStream<'_>,
     ) -> Sleeper {
-        let now = SystemClock.now_micros();
+        let now = SystemClock.now();
         let mut sleeper = Sleeper::new(router, session, now, now);
         sleeper.has_stream = true;
         sleeper.backlog = Backlog::after(&stream.unacked, &self.backlogs).map(Box::new);
@@ -86,19 +87,21 @@ impl Hibernator {
 }
 
 impl Sleeper {
-    /// A session that has lost its connection at `since`, and has the messages of its rooms up to `complete_until`. Both
-    /// are in microseconds since 1970.
-    pub(super) fn new(router: &Arc<Router>, session: &Arc<Session>, since: i64, complete_until: i64) -> Self {
+    /// A session that has lost its connection at `since`, and has the messages of its rooms up to `complete_until`.
+    pub(super) fn new(
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        since: Timestamp,
+        complete_until: Timestamp,
+    ) -> Self {
         let mut state = sleep_state(session).lock();
         state.rooms.watch(complete_until);
         state.shown = Shown::after_kept();
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
         drop(state);
         // A clock that is ahead must not end the session.
-        let now = SystemClock
-            .now_micros()
-            .min(router.storage().clock().content_time().as_microsecond());
-        let passed = Duration::from_micros(u64::try_from(now - since).unwrap_or(0));
+        let now = SystemClock.now().min(router.storage().clock().content_time());
+        let passed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
         session.inbox.set_asleep(true);
         monitoring::SESSIONS_SLEEPING.increment();
         Self {
@@ -124,7 +127,7 @@ impl Sleeper {
         let local_since = if is_alone {
             Devices::of(router).hibernator.started_at
         } else {
-            0
+            Timestamp::UNIX_EPOCH
         };
         let mut state = sleep_state(&self.session).lock();
         state
@@ -291,7 +294,7 @@ impl Sleeper {
         let (Kind::Message(MessageType::Groupchat), Some(from)) = (message.kind, &message.from) else {
             return;
         };
-        let (now, is_readable) = (SystemClock.now_micros(), must_see(message));
+        let (now, is_readable) = (SystemClock.now(), must_see(message));
         match sleep_state(&self.session).lock().rooms.find(from) {
             Some(room) if is_readable => room.complete_until = now,
             // The configuration has changed (XEP-0045 §10.2.1).

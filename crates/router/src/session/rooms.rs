@@ -4,6 +4,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use protocol::{Child, Jid};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
@@ -30,8 +31,9 @@ pub struct EnteredRoom {
     /// Strangers whose real JIDs the room has shown. They come before it says whether it is non-anonymous.
     #[serde(skip)]
     pub strangers: Box<[Jid]>,
-    /// Time up to which the session has the room's messages, in microseconds since 1970.
-    pub complete_until: i64,
+    /// Time up to which the session has the room's messages.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    pub complete_until: Timestamp,
     /// Time of the next ping or entry, while the session sleeps.
     #[serde(skip)]
     pub due: Option<Instant>,

@@ -23,7 +23,7 @@ async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
     let (juliet, sleeping) = (g.account("juliet").await, g.storage.sleeping());
     let (old, new) = (session(juliet, "old"), session(juliet, "new"));
     let progress = WakeProgress {
-        until: 7,
+        until: storage::time(7),
         recent: vec![1, u64::MAX],
     };
     let changes = [
