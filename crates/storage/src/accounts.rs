@@ -200,7 +200,7 @@ impl Accounts {
         tx.revoke(account, RevocationEvent::Deleted).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
         if let Some(row) = row.filter(|_| deleted > 0) {
-            Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;
+            Box::pin(tx.erase_traces(address, self.clock.now())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
         tx.commit().await?;

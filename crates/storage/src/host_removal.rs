@@ -218,7 +218,7 @@ impl Hosts {
         }
         for row in &rows {
             let jid = format!("{}@{domain}", row.text(1)?);
-            tx.erase_traces(&jid, self.clock.now_micros()).await?;
+            tx.erase_traces(&jid, self.clock.now()).await?;
         }
         let count = tx.execute(ACCOUNTS, args![host.get(), *last]).await?;
         tx.commit().await?;

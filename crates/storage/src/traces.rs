@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use siphasher::sip::SipHasher13;
 
 use crate::db::{Db, Row, Sql, Transaction, args};
@@ -39,10 +40,10 @@ pub struct TraceNote {
     pub kind: TraceNoteKind,
     /// Its meaning depends on the kind.
     pub subject: i64,
-    /// Start of the period, in microseconds since 1970.
-    pub first_at: i64,
-    /// End of the period, in microseconds since 1970.
-    pub last_at: i64,
+    /// Start of the period.
+    pub first_at: Timestamp,
+    /// End of the period.
+    pub last_at: Timestamp,
 }
 
 /// Kind of a [`TraceNote`]. The numbers are stored.
@@ -126,7 +127,7 @@ impl Traces {
 
     /// Reads the notes of a kind that end at `since` or later, in the order of their starts.
     #[crate::boxed]
-    pub async fn notes(&self, kind: TraceNoteKind, since: i64) -> Result<Vec<TraceNote>, StorageError> {
+    pub async fn notes(&self, kind: TraceNoteKind, since: Timestamp) -> Result<Vec<TraceNote>, StorageError> {
         const NOTES: &str = "SELECT subject, first_at, last_at FROM trace_notes WHERE kind = ? AND last_at >= ? \
                              ORDER BY first_at, subject";
         let rows = self.db.rows(NOTES, args![kind as i64, since]).await?;
@@ -134,8 +135,8 @@ impl Traces {
             Ok(TraceNote {
                 kind,
                 subject: row.int(0)?,
-                first_at: row.int(1)?,
-                last_at: row.int(2)?,
+                first_at: row.time(1)?,
+                last_at: row.time(2)?,
             })
         };
         rows.iter().map(note).collect()
@@ -173,7 +174,7 @@ impl Traces {
             let mut tx = self.db.begin().await?;
             tx.execute(DELETE, args![part, last]).await?;
             if self.clock.time_of(last) >= before.time() {
-                let note = TraceNote::until(TraceNoteKind::Evicted, part, self.clock.micros_of(last));
+                let note = TraceNote::until(TraceNoteKind::Evicted, part, self.clock.time_of(last));
                 tx.add_trace_note(&note).await?;
             }
             tx.commit().await?;
@@ -183,11 +184,11 @@ impl Traces {
 
 impl TraceNote {
     /// A note about all time up to `last_at`.
-    fn until(kind: TraceNoteKind, subject: i64, last_at: i64) -> Self {
+    fn until(kind: TraceNoteKind, subject: i64, last_at: Timestamp) -> Self {
         Self {
             kind,
             subject,
-            first_at: 0,
+            first_at: Timestamp::UNIX_EPOCH,
             last_at,
         }
     }
@@ -195,7 +196,7 @@ impl TraceNote {
 
 impl Transaction {
     /// Notes that the steps of a deleted account must be removed. A block has those of many, so that is done later.
-    pub(crate) async fn erase_traces(&mut self, jid: &str, now: i64) -> Result<(), StorageError> {
+    pub(crate) async fn erase_traces(&mut self, jid: &str, now: Timestamp) -> Result<(), StorageError> {
         let note = TraceNote::until(TraceNoteKind::Erased, trace_hash(jid), now);
         self.add_trace_note(&note).await
     }

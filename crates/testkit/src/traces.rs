@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use router::{FoundStep, FoundTraces, Router, TraceQuery};
 
 use crate::test_router::jid;
 
-/// Everything that is recorded about two addresses since a time, in microseconds since 1970.
-pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: i64) -> FoundTraces {
+/// Everything that is recorded about two addresses since a time.
+pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timestamp) -> FoundTraces {
     let query = TraceQuery {
         parties: parties.map(jid),
         since,
-        until: i64::MAX,
+        until: Timestamp::MAX,
         near: since,
     };
     router
@@ -29,7 +30,7 @@ pub async fn ways(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
         let text = format!("{}({})[{detail}]", step.step.as_str(), step.resource);
         text.replace("()", "").replace("[]", "")
     };
-    let messages = find_since(router, [one, other], 0).await.messages;
+    let messages = find_since(router, [one, other], Timestamp::UNIX_EPOCH).await.messages;
     let steps = messages.iter().map(|it| it.steps.iter().map(step).collect::<Vec<_>>());
     steps.map(|steps| steps.join(" ")).collect()
 }

@@ -108,7 +108,7 @@ async fn a_trace_has_neither_text_nor_addresses_nor_chat_states() {
         ways(router, REMOTE, JULIET).await,
         ["from-client(balcony) archived-for-sender error-returned[gone]"]
     );
-    let found = find_since(router, [REMOTE, JULIET], 0).await.messages;
+    let found = find_since(router, [REMOTE, JULIET], storage::time(0)).await.messages;
     let shown = format!("a\u{fffd}b\u{fffd}{}", "c".repeat(34));
     assert_eq!((found[0].sender, &found[0].id), (1, &Some(shown)));
     let stored = stored(router.storage()).await;
@@ -177,8 +177,8 @@ async fn send(router: &Arc<Router>, from: &str, to: &str, id: &str) {
 
 /// The IDs of the messages for Juliet since the start, and the gaps with their first and last minute.
 async fn found(router: &Arc<Router>, from: &str) -> (Vec<String>, Vec<(GapCause, i64, i64)>) {
-    let found = find_since(router, [from, JULIET], START).await;
-    let minute = |at| (at - START) / MINUTE;
+    let found = find_since(router, [from, JULIET], storage::time(START)).await;
+    let minute = |at: jiff::Timestamp| (at.as_microsecond() - START) / MINUTE;
     let gaps = found
         .gaps
         .iter()
@@ -286,7 +286,14 @@ async fn traces_go_with_their_account_with_time_and_with_the_setting() {
     router.tracer().trim_traces().await.unwrap();
     let left = stored(&site.storage).await;
     assert!(left.contains("of Paris") && !left.contains("Romeo"));
-    assert_eq!(site.storage.traces().notes(TraceNoteKind::Erased, 0).await.unwrap(), []);
+    assert_eq!(
+        site.storage
+            .traces()
+            .notes(TraceNoteKind::Erased, storage::time(0))
+            .await
+            .unwrap(),
+        []
+    );
 
     send(&router, REMOTE, JULIET, "later").await;
     found(&router, REMOTE).await;
@@ -352,7 +359,7 @@ async fn the_gap_of_a_crash_ends_with_the_next_start() {
     site.time.0.store(restart, Ordering::SeqCst);
     let router = site.start(1 << 30).await;
     site.set_minute(5);
-    let gaps = find_since(&router, [ROMEO, JULIET], START).await.gaps;
+    let gaps = find_since(&router, [ROMEO, JULIET], storage::time(START)).await.gaps;
     let gaps: Vec<_> = gaps.iter().map(|it| (it.cause, it.since, it.until)).collect();
-    assert_eq!(gaps, [(GapCause::Crash, START, restart)]);
+    assert_eq!(gaps, [(GapCause::Crash, storage::time(START), storage::time(restart))]);
 }

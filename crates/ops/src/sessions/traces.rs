@@ -9,8 +9,6 @@ use crate::{
     operation::prelude::*,
 };
 
-const HOUR_MICROS: i64 = 3600 * 1_000_000;
-
 /// Where is my message? Show the way of each message between two addresses, without its text.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct TraceMessages {
@@ -128,11 +126,11 @@ impl Operation for TraceMessages {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<MessageTraces, OpsError> {
-        let (now, at) = (cx.storage.now_micros(), self.at.map(Timestamp::as_microsecond));
-        let (since, until) = match at {
-            Some(at) => (at.saturating_sub(HOUR_MICROS), at.saturating_add(HOUR_MICROS)),
+        let now = cx.storage.now();
+        let (since, until) = match self.at {
+            Some(at) => (storage::earlier(at, HOUR), storage::later(at, HOUR)),
             // The clock of another node may be ahead.
-            None => (now - 24 * HOUR_MICROS, now + HOUR_MICROS / 60),
+            None => (now - HOUR * 24, now + MINUTE),
         };
         if since > now {
             return Err(OpsError::Field(text!(
@@ -143,7 +141,7 @@ impl Operation for TraceMessages {
             parties: [party(cx, &self.from).await?, party(cx, &self.to).await?],
             since,
             until,
-            near: at.unwrap_or(now),
+            near: self.at.unwrap_or(now),
         };
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
@@ -153,8 +151,8 @@ impl Operation for TraceMessages {
         }
         let message = |message| MessageTrace::of(message, &query.parties);
         Ok(MessageTraces {
-            since: time(since),
-            until: time(until.min(now)),
+            since,
+            until: until.min(now),
             messages: found.messages.into_iter().map(message).collect(),
             gaps: found.gaps.iter().map(TraceGap::of).collect(),
             has_more: found.has_more,
@@ -242,7 +240,7 @@ impl MessageTrace {
         Self {
             from: parties[message.sender].to_string(),
             to: parties[1 - message.sender].to_string(),
-            at: time(message.steps.first().map_or(0, |step| step.at)),
+            at: message.steps.first().map_or(Timestamp::UNIX_EPOCH, |step| step.at),
             id: message.id,
             is_ambiguous: message.is_ambiguous,
             outcome,
@@ -314,7 +312,7 @@ impl TraceStep {
     fn of(found: FoundStep) -> Self {
         let some = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
-            at: time(found.at),
+            at: found.at,
             step: found.step.as_str().to_owned(),
             text: describe(&found),
             resource: some(found.resource),
@@ -425,8 +423,8 @@ impl TraceGap {
             ),
         };
         Self {
-            since: time(gap.since),
-            until: time(gap.until),
+            since: gap.since,
+            until: gap.until,
             cause: cause.to_owned(),
             text,
         }
@@ -440,7 +438,7 @@ mod tests {
     #[test]
     fn the_outcome_follows_from_the_steps() {
         let found = |step: &Step| FoundStep {
-            at: 0,
+            at: Timestamp::UNIX_EPOCH,
             step: *step,
             is_of_sender: false,
             resource: String::new(),

@@ -6,8 +6,10 @@
 use std::{
     mem,
     sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed},
+    time::Duration,
 };
 
+use jiff::{SignedDuration, Timestamp};
 use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use storage::{TraceNote, TraceNoteKind};
@@ -33,8 +35,8 @@ const SHARE_BITS: u32 = 13;
 /// The share of a known sender in an hour is the space of all traces divided by this. That of a stranger is half of it.
 const SHARE_DIVISOR: usize = 1024;
 
-pub(super) const MINUTE_MICROS: i64 = 60_000_000;
-pub(super) const HOUR_MICROS: i64 = 60 * MINUTE_MICROS;
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "trace_unwritten",
@@ -89,8 +91,8 @@ impl Part {
 pub(crate) struct Buffers {
     settings: Mutex<TraceSettings>,
     is_on: AtomicBool,
-    /// Time at which the recording was switched on, in microseconds since 1970.
-    on_since: AtomicI64,
+    /// Time at which the recording was switched on.
+    on_since: Mutex<Timestamp>,
     buckets: Vec<Bucket>,
     /// Wakes the writer early.
     pub(super) half_full: Notify,
@@ -115,7 +117,7 @@ struct Bucket(Mutex<[Buffer; PARTS]>);
 struct Buffer {
     steps: Vec<u8>,
     /// Times of the first and the last step that found no room.
-    lost: Option<(i64, i64)>,
+    lost: Option<(Timestamp, Timestamp)>,
 }
 
 /// Steps for the database, each with their part and bucket, and notes about those that are missing.
@@ -126,17 +128,17 @@ pub(super) struct Taken {
 }
 
 impl Buffers {
-    pub(crate) fn new(settings: TraceSettings, now: i64) -> Self {
+    pub(crate) fn new(settings: TraceSettings, now: Timestamp) -> Self {
         Self {
             settings: Mutex::new(settings),
             is_on: AtomicBool::new(settings.keep_days > 0),
-            on_since: AtomicI64::new(now),
+            on_since: Mutex::new(now),
             buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
             half_full: Notify::new(),
             seed: u32::from_le_bytes(secure_random::bytes()),
             share_bytes: AtomicUsize::new(share_bytes(settings)),
             used: (0..PARTS << SHARE_BITS).map(|_| AtomicUsize::new(0)).collect(),
-            hour: AtomicI64::new(now / HOUR_MICROS),
+            hour: AtomicI64::new(now.as_duration().as_hours()),
             notes: Mutex::default(),
         }
     }
@@ -145,12 +147,12 @@ impl Buffers {
         *self.settings.lock()
     }
 
-    pub(super) fn set_settings(&self, settings: TraceSettings, now: i64) {
+    pub(super) fn set_settings(&self, settings: TraceSettings, now: Timestamp) {
         if mem::replace(&mut *self.settings.lock(), settings) == settings {
             return;
         }
         if !self.is_on.swap(settings.keep_days > 0, Relaxed) {
-            self.on_since.store(now, Relaxed);
+            *self.on_since.lock() = now;
         }
         self.share_bytes.store(share_bytes(settings), Relaxed);
         self.renew_shares();
@@ -160,8 +162,8 @@ impl Buffers {
         self.is_on.load(Relaxed)
     }
 
-    pub(super) fn on_since(&self) -> i64 {
-        self.on_since.load(Relaxed)
+    pub(super) fn on_since(&self) -> Timestamp {
+        *self.on_since.lock()
     }
 
     /// Number of the share of a payer, which is a hash.
@@ -174,7 +176,7 @@ impl Buffers {
     }
 
     /// Adds a step, if its share and its buffer have room.
-    pub(super) fn add(&self, key: Key, at: i64, step: Step, texts: Texts<'_>) {
+    pub(super) fn add(&self, key: Key, at: Timestamp, step: Step, texts: Texts<'_>) {
         if !self.has_room(key.share) {
             return;
         }
@@ -197,8 +199,9 @@ impl Buffers {
     }
 
     /// Renews the shares if another hour has begun.
-    pub(super) fn note_time(&self, now: i64) {
-        if self.hour.swap(now / HOUR_MICROS, Relaxed) != now / HOUR_MICROS {
+    pub(super) fn note_time(&self, now: Timestamp) {
+        let hour = now.as_duration().as_hours();
+        if self.hour.swap(hour, Relaxed) != hour {
             self.renew_shares();
         }
     }
@@ -214,7 +217,7 @@ impl Buffers {
             for (bucket, number) in self.buckets.iter().zip(0..) {
                 let buffer = mem::take(&mut bucket.0.lock()[part as usize]);
                 blocks.extend((!buffer.steps.is_empty()).then_some((part, number, buffer.steps)));
-                lost.extend(buffer.lost.into_iter().flat_map(<[i64; 2]>::from));
+                lost.extend(buffer.lost.into_iter().flat_map(<[Timestamp; 2]>::from));
             }
             if blocks.len() > 1 && blocks.iter().map(|(_, _, steps)| steps.len()).sum::<usize>() <= MIXED_BYTES_MAX {
                 let steps = blocks.into_iter().flat_map(|(_, _, steps)| steps).collect();
@@ -225,7 +228,7 @@ impl Buffers {
                 UNWRITTEN.count_refusal();
                 taken.notes.push(TraceNote {
                     kind: TraceNoteKind::Overflow,
-                    subject: first_at << 2 | part as i64,
+                    subject: first_at.as_microsecond() << 2 | part as i64,
                     first_at,
                     last_at,
                 });
@@ -245,9 +248,9 @@ impl Buffers {
 
     /// The subject of the note has the seed, the hour and the number of the share.
     #[cold]
-    fn note_used_up(&self, share: u16, at: i64) {
+    fn note_used_up(&self, share: u16, at: Timestamp) {
         SHARES.count_refusal();
-        let hour = at / HOUR_MICROS;
+        let hour = at.as_duration().as_hours();
         let mut notes = self.notes.lock();
         if notes.len() < self.used.len() {
             notes.push(TraceNote {
@@ -255,7 +258,7 @@ impl Buffers {
                 subject: i64::from(self.seed) << 32 | (hour & 0xffff) << 16 | i64::from(share),
                 first_at: at,
                 // The writer renews the shares a little after the hour.
-                last_at: (hour + 1) * HOUR_MICROS + MINUTE_MICROS,
+                last_at: Timestamp::UNIX_EPOCH + SignedDuration::from_hours(hour + 1) + MINUTE,
             });
         }
     }

@@ -1,29 +1,32 @@
 //! Periods in which steps may be missing. A search must not say "nothing happened" about them.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use protocol::Jid;
 use storage::{StorageError, TraceNote, TraceNoteKind, trace_hash};
 
 use super::{
-    buffers::{MINUTE_MICROS, Part, is_share_of, part_of},
+    buffers::{MINUTE, Part, is_share_of, part_of},
     step::conversation,
-    writer::IDLE_MICROS,
+    writer::IDLE,
 };
 use crate::TraceSearch;
 
-/// Time after its last note by which a node that has failed has recorded its last step, in microseconds.
-const FAILED_WITHIN_MICROS: i64 = IDLE_MICROS + 10_000_000;
+/// Time after its last note by which a node that has failed has recorded its last step.
+const FAILED_WITHIN: Duration = IDLE.saturating_add(Duration::from_secs(10));
 /// Maximum number of gaps with one cause. The last one then covers all others.
 const GAPS_MAX: usize = 10;
 
-/// A period in which steps may be missing. Times are in microseconds since 1970.
+/// A period in which steps may be missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceGap {
     /// Cause of the gap.
     pub cause: GapCause,
     /// Start of the period.
-    pub since: i64,
+    pub since: Timestamp,
     /// End of the period.
-    pub until: i64,
+    pub until: Timestamp,
 }
 
 /// Cause of a gap.
@@ -54,7 +57,7 @@ pub enum GapCause {
 }
 
 impl TraceGap {
-    pub(super) fn new(cause: GapCause, since: i64, until: i64) -> Self {
+    pub(super) fn new(cause: GapCause, since: Timestamp, until: Timestamp) -> Self {
         Self { cause, since, until }
     }
 }
@@ -65,10 +68,10 @@ impl TraceSearch {
     pub(super) async fn find_gaps(
         &self,
         parties: &[Jid; 2],
-        (since, until): (i64, i64),
+        (since, until): (Timestamp, Timestamp),
         runs: &[Option<i64>],
     ) -> Result<Vec<TraceGap>, StorageError> {
-        let notes = |kind| self.storage.traces().notes(kind, since - FAILED_WITHIN_MICROS);
+        let notes = |kind| self.storage.traces().notes(kind, since - FAILED_WITHIN);
         let (all, ended) = (notes(TraceNoteKind::Run).await?, notes(TraceNoteKind::RunEnded).await?);
         let mut gaps = gaps_of_runs(&all, &ended, runs, since, self.cluster_state.is_standalone());
         if runs.contains(&None) {
@@ -125,7 +128,7 @@ fn gaps_of_runs(
     all: &[TraceNote],
     ended: &[TraceNote],
     present: &[Option<i64>],
-    since: i64,
+    since: Timestamp,
     is_standalone: bool,
 ) -> Vec<TraceGap> {
     let (mut gaps, mut covered) = (Vec::new(), since);
@@ -134,7 +137,7 @@ fn gaps_of_runs(
             gaps.push(TraceGap::new(GapCause::NotRecorded, covered, run.first_at));
         }
         let end = if present.contains(&Some(run.subject)) {
-            i64::MAX
+            Timestamp::MAX
         } else if ended.iter().any(|end| end.subject == run.subject) {
             run.last_at
         } else {
@@ -142,7 +145,7 @@ fn gaps_of_runs(
             let next = all
                 .get(index + 1)
                 .filter(|next| is_standalone && next.first_at >= run.last_at);
-            let end = (run.last_at + FAILED_WITHIN_MICROS).min(next.map_or(i64::MAX, |next| next.first_at));
+            let end = (run.last_at + FAILED_WITHIN).min(next.map_or(Timestamp::MAX, |next| next.first_at));
             gaps.push(TraceGap::new(GapCause::Crash, run.last_at, end));
             end
         };
@@ -158,7 +161,7 @@ fn merge(mut gaps: Vec<TraceGap>) -> Vec<TraceGap> {
     for gap in gaps {
         let is_full = merged.iter().filter(|other| other.cause == gap.cause).count() >= GAPS_MAX;
         match merged.last_mut() {
-            Some(last) if last.cause == gap.cause && (is_full || gap.since <= last.until + MINUTE_MICROS) => {
+            Some(last) if last.cause == gap.cause && (is_full || gap.since <= last.until + MINUTE) => {
                 last.until = last.until.max(gap.until);
             }
             _ => merged.push(gap),

@@ -101,7 +101,7 @@ impl Tracer {
             accounts: accounts.clone(),
             directory: directory.clone(),
             trust_policy: trust_policy.clone(),
-            buffers: Buffers::new(settings, storage.now_micros()),
+            buffers: Buffers::new(settings, storage.now()),
             writer: tokio::sync::Mutex::default(),
         }
     }
@@ -362,12 +362,12 @@ impl Tracer {
     }
 
     fn record(&self, key: Key, step: Step, texts: Texts<'_>) {
-        self.buffers.add(key, self.storage.now_micros(), step, texts);
+        self.buffers.add(key, self.storage.now(), step, texts);
     }
 
     /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
     pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
-        if self.storage.clock().micros_of(row) >= self.trace_horizon() {
+        if self.storage.clock().time_of(row) >= self.trace_horizon() {
             self.trace_session(session, message, Step::Fetched);
         }
     }

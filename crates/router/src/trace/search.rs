@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use storage::{LogId, Storage, StorageError, trace_hash};
@@ -25,20 +26,20 @@ const READ_STEPS_MAX: usize = 50_000;
 const MESSAGES_MAX: usize = 200;
 /// Maximum number of steps of one message in an answer.
 const STEPS_MAX: usize = 200;
-/// Time in which the copies of a message for several devices arrive, in microseconds.
-const REPEAT_MICROS: i64 = 5_000_000;
+/// Time in which the copies of a message for several devices arrive.
+const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
-/// A search for the messages between two addresses, in both directions. Times are in microseconds since 1970.
+/// A search for the messages between two addresses, in both directions.
 #[derive(Debug, Clone)]
 pub struct TraceQuery {
     /// The addresses. Their resources do not matter.
     pub parties: [Jid; 2],
     /// Start of the period in which the messages were sent.
-    pub since: i64,
+    pub since: Timestamp,
     /// End of that period. Later steps of the messages are found, too.
-    pub until: i64,
+    pub until: Timestamp,
     /// If there are too many messages, those next to this time are returned.
-    pub near: i64,
+    pub near: Timestamp,
 }
 
 /// Result of a search.
@@ -70,8 +71,8 @@ pub struct FoundMessage {
 /// A step of a message. Its texts have printable characters only, and may be empty.
 #[derive(Debug, Clone)]
 pub struct FoundStep {
-    /// Time in microseconds since 1970.
-    pub at: i64,
+    /// When the step happened.
+    pub at: Timestamp,
     /// Kind of the step.
     pub step: Step,
     /// Whether the step is about a copy for the sender's own account.
@@ -127,7 +128,7 @@ impl TraceSearch {
         let answers = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
         let mut runs: Vec<_> = answers.into_iter().map(Option::flatten).collect();
         runs.push(self.tracer.write_steps(false).await?);
-        let now = self.storage.now_micros();
+        let now = self.storage.now();
         let since = query.since.max(self.tracer.trace_horizon().min(now));
         let (steps, is_cut) = self.read_steps(query, since).await?;
         let mut messages: Vec<_> = steps.into_iter().flat_map(|((by, _), it)| split(by, it)).collect();
@@ -151,7 +152,7 @@ impl TraceSearch {
     }
 
     /// Reads the steps since a time. Also returns whether there were too many.
-    async fn read_steps(&self, query: &TraceQuery, since: i64) -> Result<(StepsByName, bool), StorageError> {
+    async fn read_steps(&self, query: &TraceQuery, since: Timestamp) -> Result<(StepsByName, bool), StorageError> {
         let [one, other] = query.parties.each_ref().map(|party| trace_hash(party.bare_str()));
         let mut directions = vec![(one, other, 0), (other, one, 1)];
         // A room records a message for all occupants as one to itself.
@@ -174,7 +175,7 @@ impl TraceSearch {
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
         let (erased, mut found, mut is_cut) = (self.tracer.erased().await?, StepsByName::new(), false);
         for bucket in buckets {
-            let first = self.storage.clock().first_id_at(storage::time(since));
+            let first = self.storage.clock().first_id_at(since);
             let mut after = LogId::from_raw(first.raw() - 1);
             let mut count = 0;
             while count < READ_STEPS_MAX {
@@ -229,10 +230,10 @@ fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     let (mut firsts, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(is_start);
     // A room sends a message once for each device.
     firsts.dedup_by(|next, first| {
-        next.step != Step::FromClient && next.resource != first.resource && next.at - first.at < REPEAT_MICROS
+        next.step != Step::FromClient && next.resource != first.resource && next.at < first.at + REPEAT_WINDOW
     });
     let is_ambiguous = firsts.len() > 1;
-    let starts: Vec<i64> = firsts.iter().map(|first| first.at).collect();
+    let starts: Vec<Timestamp> = firsts.iter().map(|first| first.at).collect();
     let message = |mut first: Option<FoundStep>| FoundMessage {
         sender,
         id: (first
@@ -296,10 +297,15 @@ fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
 }
 
 /// Keeps as many messages and steps as an answer may have, the oldest first. Returns whether any were removed.
-fn keep_nearest(messages: &mut Vec<FoundMessage>, near: i64) -> bool {
+fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
     let has_more = messages.len() > MESSAGES_MAX || messages.iter().any(|message| message.steps.len() > STEPS_MAX);
     // The messages of a busy room must not hide those of the person who is asked about.
-    messages.sort_by_key(|it| (it.steps[0].step == Step::Distributed, it.steps[0].at.abs_diff(near)));
+    messages.sort_by_key(|it| {
+        (
+            it.steps[0].step == Step::Distributed,
+            it.steps[0].at.duration_since(near).unsigned_abs(),
+        )
+    });
     messages.truncate(MESSAGES_MAX);
     messages.iter_mut().for_each(|it| it.steps.truncate(STEPS_MAX));
     messages.sort_by_key(|message| message.steps[0].at);

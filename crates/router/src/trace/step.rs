@@ -1,5 +1,6 @@
 //! Kinds of steps, and their encoding in blocks.
 
+use jiff::Timestamp;
 use protocol::Jid;
 use storage::trace_hash;
 
@@ -200,8 +201,7 @@ impl<'a> Texts<'a> {
 /// A step in a block.
 pub(super) struct Encoded<'a> {
     pub(super) name: MessageName,
-    /// Time in microseconds since 1970.
-    pub(super) at: i64,
+    pub(super) at: Timestamp,
     /// `None` for a step of a later version.
     pub(super) step: Option<Step>,
     pub(super) is_of_sender: bool,
@@ -212,7 +212,7 @@ pub(super) struct Encoded<'a> {
 }
 
 /// Appends a step to a block, and returns its size. Long texts are cut.
-pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: i64, step: Step, texts: Texts<'_>) -> usize {
+pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: Timestamp, step: Step, texts: Texts<'_>) -> usize {
     let kind = step as u8 | if texts.is_of_sender { OF_SENDER } else { 0 };
     let detail_max = if step.is_first() {
         ID_BYTES_MAX
@@ -228,7 +228,7 @@ pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: i64, step: Step
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&name.from.to_le_bytes());
     head[8..16].copy_from_slice(&name.to.to_le_bytes());
-    head[16..24].copy_from_slice(&at.to_le_bytes());
+    head[16..24].copy_from_slice(&at.as_microsecond().to_le_bytes());
     head[24..28].copy_from_slice(&name.id);
     head[28] = kind;
     head[29..].copy_from_slice(&texts.map(|text| u8::try_from(text.len()).expect("the limits fit into a byte")));
@@ -260,7 +260,7 @@ pub(super) fn decode(mut block: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
                 to: i64::from_le_bytes(*to),
                 id: *id,
             },
-            at: i64::from_le_bytes(*at),
+            at: storage::time(i64::from_le_bytes(*at)),
             step: Step::from_number(step & !OF_SENDER),
             is_of_sender: step & OF_SENDER != 0,
             texts,

@@ -2,22 +2,23 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use jiff::Timestamp;
 use storage::{Cutoff, LogId, StorageError, TraceBlock, TraceNote, TraceNoteKind};
 use tokio::time::timeout;
 
 use super::{
     TraceSettings,
-    buffers::{HOUR_MICROS, MINUTE_MICROS, MIXED_BUCKET, Part},
+    buffers::{HOUR, MIXED_BUCKET, Part},
     step::{self, Encoded},
 };
 use crate::Tracer;
 
 /// Maximum time between two writes. A crash loses the steps since the last one.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after which a node without steps notes that it still runs, in microseconds.
-pub(super) const IDLE_MICROS: i64 = MINUTE_MICROS;
-/// Time in which all nodes have written the last steps of a deleted account, in microseconds.
-const SETTLED_MICROS: i64 = 5 * MINUTE_MICROS;
+/// Time after which a node without steps notes that it still runs.
+pub(super) const IDLE: Duration = Duration::from_secs(60);
+/// Time in which all nodes have written the last steps of a deleted account.
+const SETTLED: Duration = Duration::from_secs(5 * 60);
 
 /// State of the writes of one node.
 #[derive(Default)]
@@ -30,12 +31,12 @@ pub(crate) struct Writer {
 }
 
 /// Time of the deletion of accounts, by the hashes of their JIDs.
-pub(super) struct Erased(HashMap<i64, i64>);
+pub(super) struct Erased(HashMap<i64, Timestamp>);
 
 impl Tracer {
     /// Replaces the settings of traces. They hold from the next stanza on.
     pub fn set_trace(&self, settings: TraceSettings) {
-        self.buffers.set_settings(settings, self.storage.now_micros());
+        self.buffers.set_settings(settings, self.storage.now());
     }
 
     /// Writes steps to the database at intervals. Never returns: call [`Self::end_traces`] after dropping it.
@@ -67,7 +68,7 @@ impl Tracer {
     pub async fn trim_traces(&self) -> Result<(), StorageError> {
         use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
         let (traces, settings) = (self.storage.traces(), self.buffers.settings());
-        let now = self.storage.now_micros();
+        let now = self.storage.now();
         let before = match settings.keep_days {
             0 => Cutoff::EVERYTHING,
             days => self.storage.cutoff_days(days),
@@ -80,32 +81,29 @@ impl Tracer {
         }
         // This reads all blocks, so it is done once an hour at most.
         let erased = self.erased().await?;
-        if erased.0.values().any(|at| *at < now - HOUR_MICROS) {
-            let settled = self
-                .storage
-                .clock()
-                .cutoff(Duration::from_micros(SETTLED_MICROS.unsigned_abs()));
+        if erased.0.values().any(|at| *at < now - HOUR) {
+            let settled = self.storage.clock().cutoff(SETTLED);
             self.remove_steps(&erased).await?;
             traces.delete_notes(TraceNoteKind::Erased, settled).await?;
         }
         Ok(())
     }
 
-    /// Time of the oldest steps that are kept, in microseconds since 1970.
-    pub(super) fn trace_horizon(&self) -> i64 {
+    /// Time of the oldest steps that are kept.
+    pub(super) fn trace_horizon(&self) -> Timestamp {
         match self.buffers.settings().keep_days {
-            0 => i64::MAX,
-            days => self.storage.now_micros() - i64::from(days) * 24 * HOUR_MICROS,
+            0 => Timestamp::MAX,
+            days => storage::earlier(self.storage.now(), storage::days(days)),
         }
     }
 
     /// Writes all steps so far. Returns the number of the present run, if steps are recorded.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
         let (buffers, storage) = (&self.buffers, &self.storage);
-        buffers.note_time(storage.now_micros());
+        buffers.note_time(storage.now());
         let mut writer = self.writer.lock().await;
         self.write_taken(&mut writer).await?;
-        let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now_micros());
+        let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now());
         if is_on {
             let block = |(part, bucket, steps): (Part, _, _)| TraceBlock {
                 id: storage.log().next_id(),
@@ -140,7 +138,11 @@ impl Tracer {
 
     /// The deleted accounts whose steps are still in the database.
     pub(super) async fn erased(&self) -> Result<Erased, StorageError> {
-        let notes = self.storage.traces().notes(TraceNoteKind::Erased, 0).await?;
+        let notes = self
+            .storage
+            .traces()
+            .notes(TraceNoteKind::Erased, Timestamp::UNIX_EPOCH)
+            .await?;
         Ok(Erased(notes.iter().map(|note| (note.subject, note.last_at)).collect()))
     }
 
@@ -167,9 +169,9 @@ impl Tracer {
 
 impl Writer {
     /// Notes that this node records, if there is something else to write or the last note is old.
-    fn continue_run(&mut self, since: i64, now: i64) {
+    fn continue_run(&mut self, since: Timestamp, now: Timestamp) {
         let is_idle = self.blocks.is_empty() && self.notes.is_empty();
-        if is_idle && self.run.is_some_and(|run| now < run.last_at + IDLE_MICROS) {
+        if is_idle && self.run.is_some_and(|run| now < run.last_at + IDLE) {
             return;
         }
         let run = self.run.get_or_insert_with(|| TraceNote {
@@ -182,7 +184,7 @@ impl Writer {
         self.notes.push(*run);
     }
 
-    fn end_run(&mut self, last_at: i64) {
+    fn end_run(&mut self, last_at: Timestamp) {
         if let Some(run) = self.run.take() {
             let kinds = [TraceNoteKind::Run, TraceNoteKind::RunEnded];
             self.notes.extend(kinds.map(|kind| TraceNote { kind, last_at, ..run }));

@@ -35,7 +35,10 @@ async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
         .await
         .unwrap();
     assert_eq!(times(&g, 7).await, [1, 3, 4, 5, 6, 7]);
-    assert_eq!(traces.notes(TraceNoteKind::Evicted, 0).await.unwrap(), []);
+    assert_eq!(
+        traces.notes(TraceNoteKind::Evicted, storage::time(0)).await.unwrap(),
+        []
+    );
 
     let steps = vec![1];
     traces.replace(&TraceBlock { steps, ..block(7) }).await.unwrap();
@@ -44,8 +47,8 @@ async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
         .await
         .unwrap();
     assert_eq!(times(&g, 7).await, [4, 5, 6, 7]);
-    let evicted = traces.notes(TraceNoteKind::Evicted, 0).await.unwrap();
-    assert_eq!((evicted[0].subject, evicted[0].last_at), (1, START + 3));
+    let evicted = traces.notes(TraceNoteKind::Evicted, storage::time(0)).await.unwrap();
+    assert_eq!((evicted[0].subject, evicted[0].last_at), (1, storage::time(START + 3)));
 }
 
 async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
@@ -53,20 +56,20 @@ async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
     let note = |subject, first_at, last_at| TraceNote {
         kind,
         subject,
-        first_at,
-        last_at,
+        first_at: storage::time(first_at),
+        last_at: storage::time(last_at),
     };
     let notes = [note(-1, 10, 20), note(2, 5, 15), note(-1, 25, 30)];
     traces.add(&[], &notes).await.unwrap();
     assert_eq!(
-        traces.notes(kind, 15).await.unwrap(),
+        traces.notes(kind, storage::time(15)).await.unwrap(),
         [note(2, 5, 15), note(-1, 10, 30)]
     );
     traces
         .delete_notes(kind, Cutoff::for_test(storage::time(30)))
         .await
         .unwrap();
-    assert_eq!(traces.notes(kind, 0).await.unwrap(), [note(-1, 10, 30)]);
+    assert_eq!(traces.notes(kind, storage::time(0)).await.unwrap(), [note(-1, 10, 30)]);
 }
 
 async fn deleted_accounts_and_hosts_are_noted_for_erasure(g: Fixture) {
@@ -79,7 +82,12 @@ async fn deleted_accounts_and_hosts_are_noted_for_erasure(g: Fixture) {
         .unwrap();
     hosts.delete("montague.example").await.unwrap();
 
-    let notes = g.storage.traces().notes(TraceNoteKind::Erased, START).await.unwrap();
+    let notes = g
+        .storage
+        .traces()
+        .notes(TraceNoteKind::Erased, storage::time(START))
+        .await
+        .unwrap();
     let mut expected = ["juliet@capulet.example", "romeo@montague.example"].map(trace_hash);
     expected.sort_unstable();
     assert_eq!(notes.iter().map(|note| note.subject).collect::<Vec<_>>(), expected);

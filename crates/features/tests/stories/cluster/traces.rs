@@ -23,7 +23,7 @@ async fn a_search_has_the_latest_steps_of_all_nodes_or_says_that_one_is_silent()
         ["from-client(orchard) archived-for-sender archived waiting(phone) no-push-service(phone)"]
     );
     let is_silent = async || {
-        let gaps = find_since(router, parties, 0).await.gaps;
+        let gaps = find_since(router, parties, storage::time(0)).await.gaps;
         gaps.iter().any(|gap| gap.cause == GapCause::SilentNode)
     };
     assert!(!is_silent().await);
