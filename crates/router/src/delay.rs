@@ -57,8 +57,8 @@ mod tests {
 
     use super::*;
 
-    /// 2026-02-03T04:05:06Z in microseconds.
-    const SENT: i64 = 1_770_091_506_000_000;
+    /// 2026-02-03T04:05:06Z.
+    const SENT: Timestamp = Timestamp::constant(1_770_091_506, 0);
     const OURS: &str = "<delay xmlns='urn:xmpp:delay' from='localhost' stamp='2026-02-03T04:05:06Z'/>";
 
     fn clock() -> ServerClock {
@@ -103,7 +103,7 @@ mod tests {
             (LATE, true),
         ] {
             let mut delivery = delivery("message", "");
-            delivery.add_delay_if_late(storage::time(SENT) + age, &clock());
+            delivery.add_delay_if_late(SENT + age, &clock());
             assert_eq!(inside(&delivery) == OURS, is_late, "{age}");
         }
         let mut iq = Delivery::new(Stanza::iq(protocol::IqType::Result).to("juliet@localhost".parse().unwrap()));

@@ -157,7 +157,7 @@ impl HeldMessages {
         const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let ended = LogId::first_at((crate::time(release.timestamp()) - LOCK_TIME).as_microsecond());
+        let ended = LogId::first_at(release.timestamp() - LOCK_TIME);
         let values = args![release, account, peer.is_none(), peer.unwrap_or_default(), ended];
         self.db.execute(LOCK, values).await?;
         let rows = self.db.rows(READ, args![account, release]).await?;

@@ -12,6 +12,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use jiff::Timestamp;
+
 use crate::Clock;
 
 /// 2025-01-01T00:00:00Z in microseconds since 1970.
@@ -45,7 +47,12 @@ impl LogId {
 
     /// The smallest ID with this [`LogId::timestamp`]. To search by time, use [`crate::ServerClock::first_id_at`].
     #[must_use]
-    pub const fn first_at(unix_micros: i64) -> Self {
+    pub fn first_at(time: Timestamp) -> Self {
+        Self::first_at_tick(time.as_microsecond())
+    }
+
+    /// The smallest ID with this [`LogId::tick`].
+    pub(crate) const fn first_at_tick(unix_micros: i64) -> Self {
         let micros = if unix_micros < 0 { 0 } else { unix_micros } - EPOCH_MICROS;
         if micros > i64::MAX >> NODE_BITS {
             // The years after 2096.
@@ -54,10 +61,15 @@ impl LogId {
         Self(micros << NODE_BITS)
     }
 
-    /// The uncorrected time in the ID, in microseconds since 1970. Compare it only with that of another ID; the real
+    /// The uncorrected time in the ID. Compare it only with that of another ID; the real
     /// time is [`crate::ServerClock::time_of`].
     #[must_use]
-    pub const fn timestamp(self) -> i64 {
+    pub fn timestamp(self) -> Timestamp {
+        crate::time(self.tick())
+    }
+
+    /// [`LogId::timestamp`] in Unix microseconds, for ID arithmetic.
+    pub(crate) const fn tick(self) -> i64 {
         (self.0 >> NODE_BITS) + EPOCH_MICROS
     }
 
@@ -147,7 +159,7 @@ impl LogClock {
         self.last.fetch_max(seen.0 >> NODE_BITS, Ordering::AcqRel);
     }
 
-    /// [`LogId::timestamp`] of the last ID made or seen.
+    /// [`LogId::tick`] of the last ID made or seen.
     pub(crate) fn last_tick(&self) -> i64 {
         self.last.load(Ordering::Acquire) + EPOCH_MICROS
     }
@@ -183,17 +195,17 @@ mod tests {
         time.0.store(EPOCH_MICROS, Ordering::Relaxed);
         let third = ids.next_id();
         assert!(first < second && second < third);
-        assert_eq!((first.node(), first.timestamp()), (7, EPOCH_MICROS + 1_000));
-        assert_eq!(third.timestamp(), EPOCH_MICROS + 1_002);
+        assert_eq!((first.node(), first.tick()), (7, EPOCH_MICROS + 1_000));
+        assert_eq!(third.tick(), EPOCH_MICROS + 1_002);
     }
 
     #[test]
     fn times_that_no_id_has_are_before_or_after_all_ids() {
-        assert_eq!(LogId::first_at(i64::MIN), LogId(LogId::MIN.0 + 1));
-        assert_eq!(LogId::first_at(EPOCH_MICROS + 1), LogId(4_096));
+        assert_eq!(LogId::first_at_tick(i64::MIN), LogId(LogId::MIN.0 + 1));
+        assert_eq!(LogId::first_at_tick(EPOCH_MICROS + 1), LogId(4_096));
         // The year 9999.
         for far in [253_402_300_799_000_000, i64::MAX] {
-            assert_eq!(LogId::first_at(far), LogId(i64::MAX));
+            assert_eq!(LogId::first_at_tick(far), LogId(i64::MAX));
         }
     }
 
@@ -235,14 +247,14 @@ mod tests {
     #[test]
     fn first_at_is_the_smallest_id_of_its_microsecond() {
         let id = LogClock::new(clock_at(5), 3).next_id();
-        assert!(LogId::first_at(EPOCH_MICROS + 5) < id && id < LogId::first_at(EPOCH_MICROS + 6));
+        assert!(LogId::first_at_tick(EPOCH_MICROS + 5) < id && id < LogId::first_at_tick(EPOCH_MICROS + 6));
     }
 
     #[test]
     fn ids_of_earlier_years_keep_their_time_and_can_be_parsed() {
         for micros in [0, 1_200_000_000_000_001, EPOCH_MICROS - 1] {
-            let id = LogId(LogId::first_at(micros).0 + 9);
-            assert_eq!((id.timestamp(), id.node()), (micros, 9));
+            let id = LogId(LogId::first_at_tick(micros).0 + 9);
+            assert_eq!((id.tick(), id.node()), (micros, 9));
             assert_eq!(id.to_string().parse(), Ok(id));
         }
     }

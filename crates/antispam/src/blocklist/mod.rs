@@ -19,11 +19,13 @@ use std::{
     collections::{HashMap, HashSet},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
@@ -37,8 +39,8 @@ pub use removal::Removed;
 pub use rules::BlockRule;
 use rules::Rules;
 
-/// Time after a block in which messages that were on their way are still stored, in microseconds.
-const LATE_MICROS: i64 = 5_000_000;
+/// Time after a block in which messages that were on their way are still stored.
+const LATE: Duration = Duration::from_secs(5);
 
 /// Hits that are not stored yet: of entries, and of shared lists by their ids.
 #[derive(Default)]
@@ -64,8 +66,8 @@ pub struct ServerBlocklist {
     hits: Mutex<Hits>,
     /// Whether the rules have changed since this node has last removed what waits.
     needs_clean_up: AtomicBool,
-    /// Time of the last block by an administrator, a shared list or a user, in microseconds since 1970.
-    blocked_at: AtomicI64,
+    /// Time of the last block by an administrator, a shared list or a user.
+    blocked_at: Mutex<Timestamp>,
 }
 
 impl ServerBlocklist {
@@ -83,7 +85,7 @@ impl ServerBlocklist {
             applied: tokio::sync::Mutex::default(),
             hits: Mutex::default(),
             needs_clean_up: AtomicBool::default(),
-            blocked_at: AtomicI64::default(),
+            blocked_at: Mutex::default(),
         }
     }
 
@@ -202,7 +204,7 @@ impl Blocklist for ServerBlocklist {
     }
 
     fn may_be_removed(&self, row: LogId) -> bool {
-        row.timestamp() <= self.blocked_at.load(Ordering::Acquire) + LATE_MICROS
+        row.timestamp() <= *self.blocked_at.lock() + LATE
     }
 }
 

@@ -84,7 +84,8 @@ impl ServerBlocklist {
     /// Notes that the messages that are stored so far may be removed.
     pub(super) fn note_block(&self) {
         let now = self.storage.log().next_id().timestamp();
-        self.blocked_at.fetch_max(now, Ordering::AcqRel);
+        let mut blocked_at = self.blocked_at.lock();
+        *blocked_at = now.max(*blocked_at);
     }
 
     /// Removes the occupants and the presence of JIDs that the rules `before` did not block, on this node.

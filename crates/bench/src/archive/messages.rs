@@ -47,7 +47,7 @@ impl Messages {
     }
 
     pub(super) fn id(&self, number: u32) -> LogId {
-        LogId::first_at(self.time(number).as_microsecond())
+        LogId::first_at(self.time(number))
     }
 
     /// Writes all messages to the archive of the first account. If they should be found by their words, too, those are

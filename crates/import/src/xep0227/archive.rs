@@ -4,6 +4,7 @@
 //! An exported archive has the messages that the user has sent or received. Those that still wait are offline messages.
 
 use futures_util::{Stream, stream};
+use jiff::Timestamp;
 use protocol::{
     Element, Jid, Kind, Stanza, ns,
     stream::tree,
@@ -28,8 +29,8 @@ const IDS_PER_MICROSECOND: i64 = 4096;
 /// A message of an imported archive.
 #[derive(Debug)]
 pub struct ArchivedMessage {
-    /// Time at which the server got it, in microseconds since 1970.
-    at: i64,
+    /// Time at which the server got it.
+    at: Timestamp,
     /// The ID that it had on a server like this one.
     id: Option<LogId>,
     /// Address of the other party.
@@ -100,7 +101,8 @@ impl ArchivedMessage {
             return None;
         }
         stanza_id::strip(&mut message, account);
-        let at = delay?.stamp.as_microsecond();
+        // Truncated to the precision of message IDs.
+        let at = storage::time(delay?.stamp.as_microsecond());
         let id = result.get("id").and_then(|id| id.parse::<LogId>().ok());
         let is_sent = message
             .from
@@ -121,7 +123,7 @@ impl ArchivedMessage {
     }
 
     /// The message as a row of the archive. `last`: the ID of the message before it. `now`: no message is newer.
-    fn into_row(self, owner: AccountId, last: Option<LogId>, now: i64) -> StoredMessage {
+    fn into_row(self, owner: AccountId, last: Option<LogId>, now: Timestamp) -> StoredMessage {
         let new_id = || id_at(self.at.min(now), owner);
         let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
         // Some servers write times without fractions of a second.
@@ -139,7 +141,7 @@ impl ArchivedMessage {
 /// ID for a message of this time. Both parties of a message may be here. Their rows have the same time, but should not
 /// have the same ID.
 #[must_use]
-pub fn id_at(at: i64, owner: AccountId) -> LogId {
+pub fn id_at(at: Timestamp, owner: AccountId) -> LogId {
     LogId::from_raw(LogId::first_at(at).raw() + owner.get() % IDS_PER_MICROSECOND)
 }
 
@@ -157,7 +159,7 @@ pub async fn store_archive(
     owner: AccountId,
     messages: Vec<ArchivedMessage>,
 ) -> Result<(), StorageError> {
-    let now = storage.now_micros();
+    let now = storage.now();
     let mut rows: Vec<StoredMessage> = Vec::with_capacity(messages.len());
     for message in messages {
         let last = rows.last().map(|row| row.id);

@@ -1,20 +1,21 @@
 //! XEP-0500: MUC Slow Mode. A pause between two messages of one user.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use protocol::{Condition, ErrorType, Jid, StanzaError, ns};
 use text::counted;
 
 use crate::{rights::Right, room_request::RoomRequest};
 
-/// Times of the last requests of users, in microseconds since 1970, as long as these users must wait.
+/// Times of the last requests of users, as long as these users must wait.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pauses(BTreeMap<Jid, i64>);
+pub(crate) struct Pauses(BTreeMap<Jid, Timestamp>);
 
 impl Pauses {
     /// Notes a request of a user, unless the last one was less than `pause_secs` ago. Returns false in that case.
-    pub(crate) fn begin(&mut self, user: &Jid, now: i64, pause_secs: u32) -> bool {
-        let over = now - i64::from(pause_secs) * 1_000_000;
+    pub(crate) fn begin(&mut self, user: &Jid, now: Timestamp, pause_secs: u32) -> bool {
+        let over = now - Duration::from_secs(u64::from(pause_secs));
         self.0.retain(|_, last| *last > over);
         let is_free = !self.0.contains_key(user.bare_str());
         if is_free && pause_secs > 0 {
@@ -46,20 +47,19 @@ mod tests {
 
     #[test]
     fn a_pause_ends_after_its_time_and_concerns_one_user() {
-        const SEC: i64 = 1_000_000;
         let mut pauses = Pauses::default();
         let (alice, bob): (Jid, Jid) = ("alice@localhost/a".parse().unwrap(), "bob@localhost".parse().unwrap());
         for (user, at, expected) in [
-            (&alice, 100 * SEC, true),
-            (&alice, 109 * SEC, false),
-            (&bob, 109 * SEC, true),
-            (&alice.to_bare(), 110 * SEC, true),
-            (&alice, 119 * SEC, false),
+            (&alice, Timestamp::constant(100, 0), true),
+            (&alice, Timestamp::constant(109, 0), false),
+            (&bob, Timestamp::constant(109, 0), true),
+            (&alice.to_bare(), Timestamp::constant(110, 0), true),
+            (&alice, Timestamp::constant(119, 0), false),
         ] {
             assert_eq!(pauses.begin(user, at, 10), expected, "{user} at {at}");
         }
         assert!(
-            pauses.begin(&alice, 119 * SEC, 0),
+            pauses.begin(&alice, Timestamp::constant(119, 0), 0),
             "without a pause everybody may speak"
         );
     }

@@ -1,6 +1,8 @@
 //! Users on the block list of the server. The router stops their stanzas; the room removes them, and what they have
 //! left.
 
+use std::time::Duration;
+
 use protocol::{Jid, PresenceType, Stanza, StanzaError, ns};
 use storage::LogId;
 
@@ -11,8 +13,8 @@ use crate::{
     room_request::{Facts, RoomRequest},
 };
 
-/// Age of the oldest message that is retracted, in microseconds. A block may also hit users who wrote in good faith.
-const RETRACTED_MICROS: i64 = 3_600_000_000;
+/// Age of the oldest message that is retracted. A block may also hit users who wrote in good faith.
+const RETRACTED_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 impl Room {
     /// Kicks blocked occupants, deletes the memberships that no administrator gave them, and retracts their recent
@@ -40,7 +42,7 @@ impl Room {
             })
             .await?;
         }
-        let since = cx.storage().log().next_id().timestamp() - RETRACTED_MICROS;
+        let since = cx.storage().log().next_id().timestamp() - RETRACTED_AGE_MAX;
         let is_spam = |message: &Logged| {
             message.id.timestamp() >= since
                 && is_blocked(&message.sender)

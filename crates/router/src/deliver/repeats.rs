@@ -9,8 +9,10 @@ use std::{
     collections::HashMap,
     hash::{BuildHasher, Hash, Hasher, RandomState},
     mem,
+    time::Duration,
 };
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, ns};
 use smallvec::SmallVec;
@@ -22,8 +24,8 @@ use crate::{Flow, should_store};
 const TABLE_MAX: usize = 2000;
 /// Copies of one message. A further one counts as a new message.
 const COPIES_MAX: usize = 32;
-/// Time between the first copy and the last, in microseconds.
-const AGE_MAX_MICROS: i64 = 60_000_000;
+/// Time between the first copy and the last.
+const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Recent messages of which further copies may come.
 #[derive(Default)]
@@ -69,12 +71,12 @@ impl Repeats {
         Some(hasher.finish())
     }
 
-    /// Counts a message as a further copy, if it is one. `now` is in microseconds since 1970.
-    pub(super) fn add_copy(&self, fingerprint: u64, to: &Jid, now: i64) -> Option<Repeat> {
+    /// Counts a message as a further copy, if it is one.
+    pub(super) fn add_copy(&self, fingerprint: u64, to: &Jid, now: Timestamp) -> Option<Repeat> {
         let to = self.hasher.hash_one(to.as_str());
         let mut tables = self.tables.lock();
         let first = tables.iter_mut().find_map(|table| table.get_mut(&fingerprint))?;
-        let is_old = now - first.row.timestamp() > AGE_MAX_MICROS;
+        let is_old = now > first.row.timestamp() + AGE_MAX;
         if is_old || first.addressed.contains(&to) || first.addressed.len() >= COPIES_MAX {
             return None;
         }

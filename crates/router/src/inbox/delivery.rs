@@ -29,7 +29,7 @@ impl Delivery {
     pub fn new(stanza: Stanza) -> Self {
         Self {
             has_system_time: true,
-            ..Self::storable(stanza, LogId::first_at(SystemClock.now_micros()))
+            ..Self::storable(stanza, LogId::first_at(SystemClock.now()))
         }
     }
 
@@ -59,7 +59,7 @@ impl Delivery {
     #[must_use]
     pub fn sent_at(&self, clock: &ServerClock) -> Timestamp {
         if self.has_system_time {
-            storage::time(clock.adjust(self.sent_id.timestamp()))
+            clock.adjust(self.sent_id.timestamp())
         } else {
             clock.time_of(self.sent_id)
         }

@@ -3,7 +3,10 @@
 //! A node also names the rows that it has sent elsewhere. If the session there has ended, the row is about to be given
 //! back. Then the asking node waits, so that it sends the row before later ones.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use rpc::RpcError;
 use serde::{Deserialize, Serialize};
@@ -16,8 +19,8 @@ use super::{
 };
 use crate::{Account, Forwarder};
 
-/// Maximum age of a row that is awaited, in microseconds.
-const AWAITED_MAX_AGE_MICROS: i64 = 60_000_000;
+/// Maximum age of a row that is awaited.
+const AWAITED_MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Answer to [`RowsInFlight`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,7 +79,7 @@ impl Forwarder {
         if flush_status != FlushStatus::All {
             return Err(flush_status);
         }
-        let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE_MICROS;
+        let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE;
         let (me, with_sessions) = (self.cluster_state.me(), self.cluster_state.nodes_of(&account.jid));
         let rows = reports
             .into_iter()

@@ -231,7 +231,7 @@ impl ClockChecks {
             "SELECT MAX(created_at) FROM accounts WHERE created_at < ?",
         ];
         let last_id = self.last_id_before(end).await?;
-        Ok(self.greatest(queries, end).await?.max(last_id.map(LogId::timestamp)))
+        Ok(self.greatest(queries, end).await?.max(last_id.map(LogId::tick)))
     }
 
     async fn last_id_before(&self, tick: i64) -> Result<Option<LogId>, StorageError> {
@@ -239,7 +239,7 @@ impl ClockChecks {
             "SELECT MAX(id) FROM message_log WHERE id < ?",
             "SELECT MAX(id) FROM audit_log WHERE id < ?",
         ];
-        let last = self.greatest(queries, LogId::first_at(tick).raw()).await?;
+        let last = self.greatest(queries, LogId::first_at_tick(tick).raw()).await?;
         Ok(last.map(LogId::from_raw))
     }
 
@@ -265,7 +265,7 @@ impl ClockChecks {
         }
 
         let stored = self.last_id_before(STORED_TICK_MAX).await?;
-        let last_tick = stored.map_or(last_tick, |id| id.timestamp().max(last_tick));
+        let last_tick = stored.map_or(last_tick, |id| id.tick().max(last_tick));
         self.store_correction(timeline.correction(last_tick, now)).await?;
         tracing::warn!(
             ahead_secs = (timeline.time_of(last_tick) - now) / SECOND,
@@ -314,7 +314,7 @@ impl ClockChecks {
         let timeline = Arc::new(Timeline::new(corrections));
         self.clock.timeline.store(Arc::clone(&timeline));
         if let Some(last) = timeline.corrections().last() {
-            self.ids.observe(LogId::first_at(last.first_tick));
+            self.ids.observe(LogId::first_at_tick(last.first_tick));
             self.ids.set_offset(last.offset);
         }
         Ok(())

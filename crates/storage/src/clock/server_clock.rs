@@ -126,46 +126,38 @@ impl ServerClock {
         self.system.now()
     }
 
-    /// Converts a recent reading of the system clock to this clock. Both are microseconds since 1970.
+    /// Converts a recent reading of the system clock to this clock.
     #[must_use]
-    pub fn adjust(&self, system_micros: i64) -> i64 {
+    pub fn adjust(&self, reading: Timestamp) -> Timestamp {
         match self.status() {
-            ClockStatus::Trusted => system_micros,
-            ClockStatus::Skewed(_) | ClockStatus::Jumped(_) => {
-                system_micros + self.now_micros() - self.system.now_micros()
-            }
+            ClockStatus::Trusted => reading,
+            ClockStatus::Skewed(_) | ClockStatus::Jumped(_) => reading + self.now().duration_since(self.system.now()),
         }
     }
 
     /// The time at which an ID was assigned.
     #[must_use]
     pub fn time_of(&self, id: LogId) -> Timestamp {
-        time(self.micros_of(id))
-    }
-
-    /// Like [`Self::time_of`], in microseconds since 1970.
-    #[must_use]
-    pub fn micros_of(&self, id: LogId) -> i64 {
-        self.timeline.load().time_of(id.timestamp())
+        time(self.timeline.load().time_of(id.tick()))
     }
 
     /// Inclusive lower bound of the IDs dated `time` or later.
     #[must_use]
     pub fn first_id_at(&self, time: Timestamp) -> LogId {
-        LogId::first_at(self.timeline.load().first_tick_at(time.as_microsecond()))
+        LogId::first_at_tick(self.timeline.load().first_tick_at(time.as_microsecond()))
     }
 
     /// Exclusive upper bound of the IDs dated before `time`. It differs from [`Self::first_id_at`] for a time that the
     /// clock passed twice.
     #[must_use]
     pub fn end_id_at(&self, time: Timestamp) -> LogId {
-        LogId::first_at(self.timeline.load().end_tick_at(time.as_microsecond()))
+        LogId::first_at_tick(self.timeline.load().end_tick_at(time.as_microsecond()))
     }
 
     /// Converts an ID that an import has built with [`LogId::first_at`] to one that has that time in this database.
     #[must_use]
     pub fn backdated_id(&self, id: LogId) -> LogId {
-        let first = self.first_id_at(time(id.timestamp()));
+        let first = self.first_id_at(id.timestamp());
         LogId::from_raw(first.raw() | i64::from(id.node()))
     }
 

@@ -11,7 +11,7 @@ use crate::db::{AT_ONCE, Value, args, many, padded};
 use crate::{LogId, StorageError};
 
 /// The difference of two IDs that are one microsecond apart.
-const MICROSECOND: i64 = LogId::first_at(1).raw() - LogId::first_at(0).raw();
+const MICROSECOND: i64 = LogId::first_at_tick(1).raw() - LogId::first_at_tick(0).raw();
 
 /// Owner (as its columns) and stanza of the rows that have certain IDs.
 type Taken = HashMap<LogId, ((i64, i64), Bytes)>;

@@ -19,9 +19,9 @@ use crate::{DatabaseKind, LogId, StorageError};
 const BATCH_ROWS: u16 = 50;
 /// Pause between two batches, so that other writers do not wait long.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Time before the last indexed message in which new ones are still looked for, in microseconds. Another node may write
+/// Time before the last indexed message in which new ones are still looked for. Another node may write
 /// a message a little later than one with a greater ID.
-const OVERLAP_MICROS: i64 = 10_000_000;
+const OVERLAP: Duration = Duration::from_secs(10);
 /// Maximum number of different words of one message.
 const WORDS_MAX: usize = 1000;
 /// Maximum length of a word in the index. MySQL ignores longer ones than 84 bytes.
@@ -118,7 +118,7 @@ impl Log {
         // Otherwise `index_again_from` has moved the position back since the last batch.
         let after = after.filter(|after| position >= complete_up_to.min(*after));
         let mut last =
-            after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP_MICROS).raw() - 1));
+            after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP).raw() - 1));
         let rows = tx.rows(NEXT, args![last, i64::from(BATCH_ROWS)]).await?;
         for row in &rows {
             let (id, kind, number) = (row.log_id(0)?, row.int(1)?, row.int(2)?);

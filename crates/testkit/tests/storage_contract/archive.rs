@@ -343,7 +343,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
 
     // An import adds messages of any age.
     let imported = StoredMessage {
-        id: LogId::first_at(START - DAY),
+        id: LogId::first_at(storage::time(START - DAY)),
         ..old(&g, juliet, "romeo@localhost", "imported")
     };
     append(&g, std::slice::from_ref(&imported)).await;
@@ -355,7 +355,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     // The clock of a server was a year ahead for a moment.
     let present = old(&g, juliet, "romeo@localhost", "present");
     let ahead = StoredMessage {
-        id: LogId::first_at(START + 365 * DAY),
+        id: LogId::first_at(storage::time(START + 365 * DAY)),
         ..old(&g, juliet, "romeo@localhost", "ahead")
     };
     for row in [ahead, present] {

@@ -168,7 +168,7 @@ async fn restore_to_every_kind(g: Fixture) {
 
 async fn imported_messages_are_found_by_their_words_after_a_restore(g: Fixture) {
     let (juliet, database) = (g.account("juliet").await, fresh(Kind::Sqlite).await.unwrap());
-    let old = StoredMessage::archived(juliet, LogId::first_at(1), "far@far.example", "balcony");
+    let old = StoredMessage::archived(juliet, LogId::first_at(storage::time(1)), "far@far.example", "balcony");
     g.storage.log().add_backdated(vec![old]).await.unwrap();
     restore(copy(&g.storage).await, database.url(), false).await.unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();

@@ -209,7 +209,7 @@ async fn a_removal_reaches_all_accounts_and_all_their_messages(g: Fixture) {
         message(&g, g.account(&format!("user{number}")).await, SPAMMER, false);
     }
     // An imported message of 1970 has a negative ID.
-    let imported = StoredMessage::received(first, storage::LogId::first_at(1), SPAMMER, "<message/>");
+    let imported = StoredMessage::received(first, storage::LogId::first_at(storage::time(1)), SPAMMER, "<message/>");
     g.storage.log().add_backdated(vec![imported]).await.unwrap();
     assert_eq!(remove(&g, None).await.0, [661, 0, 0, 0]);
     assert_eq!(g.storage.log().usage(first.into()).await.unwrap().rows, 550);

@@ -155,7 +155,7 @@ impl Node {
     }
 
     fn is_dated_now(&self, id: LogId) -> bool {
-        (self.storage.clock().micros_of(id) - SystemClock.now_micros()).abs() < HOUR
+        (self.storage.clock().time_of(id).as_microsecond() - SystemClock.now_micros()).abs() < HOUR
     }
 }
 
@@ -224,7 +224,7 @@ async fn timestamps_recover_and_order_is_kept() {
             assert!(node.is_dated_now(after), "{case}");
             assert_eq!(node.is_dated_now(during), error.abs() > DAY, "{case}");
             for id in [before, during, after] {
-                let at = clock.micros_of(id);
+                let at = clock.time_of(id).as_microsecond();
                 let range = clock.first_id_at(storage::time(at))..clock.end_id_at(storage::time(at + 1));
                 assert!(range.contains(&id), "{case}");
             }
@@ -297,9 +297,9 @@ async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
     for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;
         let peer = node.peer().await;
-        node.storage
-            .log()
-            .observe(LogId::first_at(SystemClock.now_micros() + 400 * DAY + HOUR / 2));
+        node.storage.log().observe(LogId::first_at(storage::time(
+            SystemClock.now_micros() + 400 * DAY + HOUR / 2,
+        )));
         let poisoned = node.write().await;
         node.check().await;
         peer.check().await;

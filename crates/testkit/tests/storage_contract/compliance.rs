@@ -8,7 +8,14 @@ on_every_database!(earlier_messages_are_added_once_and_copied_once);
 
 async fn earlier_messages_are_added_once_and_copied_once(g: Fixture) {
     let (juliet, log, hosts) = (g.account("juliet").await, g.storage.log(), g.storage.hosts());
-    let row = |text: &'static str| StoredMessage::archived(juliet, LogId::first_at(1_000_000), "far@far.example", text);
+    let row = |text: &'static str| {
+        StoredMessage::archived(
+            juliet,
+            LogId::first_at(storage::time(1_000_000)),
+            "far@far.example",
+            text,
+        )
+    };
     assert_eq!(log.add_backdated(vec![row("a"), row("b")]).await.unwrap(), [true, true]);
     assert_eq!(
         log.add_backdated(vec![row("b"), row("c"), row("a")]).await.unwrap(),
@@ -48,7 +55,7 @@ async fn earlier_messages_are_added_once_and_copied_once(g: Fixture) {
     };
     let ids: Vec<_> = all().await.iter().map(|row| row.id).collect();
     hosts
-        .delete_recorded(g.host, &[ids[0], ids[2], LogId::first_at(1_000_000)])
+        .delete_recorded(g.host, &[ids[0], ids[2], LogId::first_at(storage::time(1_000_000))])
         .await
         .unwrap();
     assert_eq!(all().await.iter().map(|row| row.id).collect::<Vec<_>>(), [ids[1]]);

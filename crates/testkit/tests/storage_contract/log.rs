@@ -652,7 +652,7 @@ async fn deletion_of_many_messages_keeps_those_of_existing_accounts(g: Fixture) 
 async fn a_new_message_sorts_after_those_already_read(g: Fixture) {
     let juliet = g.account("juliet").await;
     let from_a_fast_node = StoredMessage {
-        id: LogId::first_at(START + 60 * SECOND),
+        id: LogId::first_at(storage::time(START + 60 * SECOND)),
         ..g.message(juliet, "early")
     };
     append(&g, std::slice::from_ref(&from_a_fast_node)).await;
@@ -665,7 +665,7 @@ async fn messages_stay_in_order_if_the_clock_is_set_back_before_a_restart(g: Fix
     let juliet = g.account("juliet").await;
     let last = g.message(juliet, "last");
     let a_year_ahead = StoredMessage {
-        id: LogId::first_at(START + 365 * 86_400 * SECOND),
+        id: LogId::first_at(storage::time(START + 365 * 86_400 * SECOND)),
         ..g.message(juliet, "written with a wrong clock")
     };
     append(&g, &[last.clone(), a_year_ahead.clone()]).await;

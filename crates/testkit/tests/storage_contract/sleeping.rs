@@ -58,7 +58,7 @@ async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g:
             .await
             .unwrap();
     }
-    let id = |number: u8| LogId::first_at(i64::from(number) * 1_000_000 + 1_800_000_000_000_000);
+    let id = |number: u8| LogId::first_at(storage::time(i64::from(number) * 1_000_000 + 1_800_000_000_000_000));
     let keep =
         |(resource, number): (&str, u8)| SleepChange::Keep(juliet, resource.to_owned(), id(number), vec![number]);
     let changes = [
@@ -81,7 +81,7 @@ async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g:
     let changes = [SleepChange::Discard(juliet, vec![id(2), id(3), id(5)])];
     sleeping.apply("a", &changes).await.unwrap();
     sleeping
-        .delete_older(Cutoff::for_test(storage::time(id(2).timestamp())))
+        .delete_older(Cutoff::for_test(id(2).timestamp()))
         .await
         .unwrap();
     assert_eq!([kept("phone").await, kept("tablet").await], [vec![4], vec![]]);

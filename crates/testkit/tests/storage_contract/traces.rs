@@ -12,13 +12,16 @@ on_every_database!(
 
 async fn times(g: &Fixture, bucket: i64) -> Vec<i64> {
     let blocks = g.storage.traces().blocks(bucket, LogId::from_raw(0)).await.unwrap();
-    blocks.iter().map(|block| block.id.timestamp() - START).collect()
+    blocks
+        .iter()
+        .map(|block| block.id.timestamp().as_microsecond() - START)
+        .collect()
 }
 
 async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
     let traces = g.storage.traces();
     let block = |at: i64| TraceBlock {
-        id: LogId::first_at(START + at),
+        id: LogId::first_at(storage::time(START + at)),
         part: at % 2,
         bucket: 7,
         steps: vec![0xff; 100_000],

@@ -31,7 +31,12 @@ async fn recorded() -> Fixture {
         let stanza = format!(
             "<message xmlns='jabber:client' to='{to}'><body>{body}</body><encryption xmlns='urn:xmpp:eme:0'/></message>"
         );
-        let row = StoredMessage::archived(juliet, LogId::first_at(1_000_000_000_000_000), to, stanza);
+        let row = StoredMessage::archived(
+            juliet,
+            LogId::first_at(storage::time(1_000_000_000_000_000)),
+            to,
+            stanza,
+        );
         StoredMessage {
             direction: LogDirection::Sent,
             ..row

@@ -3,7 +3,7 @@
 //! An account with other data is created alone, right before that data is stored. If the server stops in between, the
 //! next import completes the account: see `incomplete`.
 
-use std::{mem, thread};
+use std::{mem, thread, time::Duration};
 
 use futures_util::future::try_join_all;
 use ops::{OpsError, accounts::Made, lookup::account_address};
@@ -19,9 +19,9 @@ use crate::{
 
 /// Contacts and blocked addresses that one transaction stores. Other writers wait for it.
 const ROWS_AT_ONCE: usize = 5000;
-/// Time between the IDs of offline messages and the creation of their account, in microseconds. All other messages of
+/// Time between the IDs of offline messages and the creation of their account. All other messages of
 /// that time are in the database already, so none of them can get the same ID later.
-const BEFORE_CREATION: i64 = 60_000_000;
+const BEFORE_CREATION: Duration = Duration::from_secs(60);
 
 /// An account of a document that can be created.
 struct Prepared {
@@ -328,7 +328,8 @@ impl Importer<'_> {
             return Ok(());
         };
         // The same messages get the same IDs again if the import is interrupted.
-        let times = account.created_at.as_microsecond() - BEFORE_CREATION..;
+        let first = account.created_at - BEFORE_CREATION;
+        let times = (0..).map(|offset| first + Duration::from_micros(offset));
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
             let message_id = self.cx.storage.clock().backdated_id(crate::xep0227::id_at(at, id));
             StoredMessage::received(id, message_id, &peer, stanza)

@@ -336,12 +336,12 @@ pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> S
 
 /// The first of four IDs for a message. Those of one millisecond keep their order by `number`.
 pub(super) fn log_id(at: i64, number: i64) -> i64 {
-    LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
+    LogId::first_at(storage::time(at)).raw() + number.rem_euclid(1024) * 4
 }
 
 /// The day of the message with this ID, counted from 1970.
 pub(crate) fn day_of(id: i64) -> i64 {
-    LogId::from_raw(id).timestamp() / DAY_MICROS
+    LogId::from_raw(id).timestamp().as_microsecond() / DAY_MICROS
 }
 
 /// The time in microseconds since 1970.
