@@ -4,7 +4,8 @@
 //! part. So another import applies only what has changed at the other server, and keeps what has changed here.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use jiff::Timestamp;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use text::{StaticText, Text};
 
 use crate::xep0227::Keys;
@@ -95,11 +96,23 @@ pub struct Record {
     pub name: String,
     /// Its parts. The first one describes the record itself. An account without parts was deleted at the other server.
     pub parts: Vec<Part>,
-    /// Times of an account's creation and last logout, in microseconds since 1970.
-    pub times: [Option<i64>; 2],
+    /// Times of an account's creation and last logout.
+    #[serde(serialize_with = "write_times", deserialize_with = "read_times")]
+    pub times: [Option<Timestamp>; 2],
 }
 
-/// A part of a record. Addresses are normalised, XML is well-formed, and times are microseconds since 1970.
+fn write_times<S: Serializer>(times: &[Option<Timestamp>; 2], serializer: S) -> Result<S::Ok, S::Error> {
+    times
+        .map(|time| time.map(Timestamp::as_microsecond))
+        .serialize(serializer)
+}
+
+fn read_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Timestamp>; 2], D::Error> {
+    let micros = <[Option<i64>; 2]>::deserialize(deserializer)?;
+    Ok(micros.map(|micros| micros.map(storage::time)))
+}
+
+/// A part of a record. Addresses are normalised and XML is well-formed.
 #[derive(Clone, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the comments of the variants describe their fields")]
 pub enum Part {
@@ -115,7 +128,10 @@ pub enum Part {
         stamp: Vec<u8>,
     },
     /// The account is locked.
-    Lock { until: Option<i64> },
+    Lock {
+        #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
+        until: Option<Timestamp>,
+    },
     /// A value that a program keeps for the account.
     Value { name: String, value: String },
     /// An item of the roster. `request` is a subscription request that waits.

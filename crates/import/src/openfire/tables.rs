@@ -12,6 +12,7 @@ use std::{
     sync::Arc,
 };
 
+use jiff::Timestamp;
 use text::{Text, text};
 
 /// The tables that are read.
@@ -348,12 +349,12 @@ impl Row {
         matches!(self.text(column).trim(), "1" | "t" | "true" | "\u{1}")
     }
 
-    /// A time in microseconds since 1970. Applications write small numbers for unknown times.
-    pub(crate) fn time(&self, column: &str) -> Option<i64> {
+    /// A time. Applications write small numbers for unknown times.
+    pub(crate) fn time(&self, column: &str) -> Option<Timestamp> {
         const YEARS_1971_TO_2200: std::ops::Range<i64> = 31_536_000_000..7_258_118_400_000;
         self.int(column)
             .filter(|millis| YEARS_1971_TO_2200.contains(millis))
-            .map(|millis| millis * 1000)
+            .map(|millis| storage::time(millis * 1000))
     }
 
     /// A place for a note: `name`, and the line of the row in its file.

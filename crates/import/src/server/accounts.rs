@@ -63,7 +63,7 @@ impl Writer<'_> {
         for (made, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
             let stored = async {
                 let id = made?;
-                times.push((id, change.record.times.map(|at| at.map(time))));
+                times.push((id, change.record.times));
                 self.outcome
                     .owners
                     .push((RecordKind::Account, change.record.name.clone(), id.get()));
@@ -412,10 +412,10 @@ impl Writer<'_> {
     }
 }
 
-fn lock(until: Option<i64>) -> Lock {
+fn lock(until: Option<Timestamp>) -> Lock {
     Lock {
         reason: Some("locked or deleted at the old server".to_owned()),
-        until: until.map(time),
+        until,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use jiff::Timestamp;
 use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
 use text::{StaticText, Text, text};
 
@@ -9,7 +10,7 @@ use super::{
     Converter,
     bookmarks::ServerBookmarks,
     contacts::ContactTables,
-    messages::{Survey, log_id, now},
+    messages::{Survey, log_id},
     nodes::NodeTables,
     passwords::{self, Passwords},
     sources::Sources,
@@ -214,7 +215,8 @@ impl Converter<'_> {
             .take(name)?
             .first()
             .and_then(|row| row.time("offlinedate"));
-        let times = [user.and_then(|user| user.time("creationdate")), logout].map(|at| at.filter(|at| *at < now()));
+        let times =
+            [user.and_then(|user| user.time("creationdate")), logout].map(|at| at.filter(|at| *at < Timestamp::now()));
         Ok(Record {
             times,
             ..Record::new(RecordKind::Account, name, parts)
@@ -223,10 +225,10 @@ impl Converter<'_> {
 
     fn lock(&mut self, flag: &Row, name: &str) -> Option<Part> {
         let until = flag.time("endtime");
-        if flag.text("name") != "lockout" || until.is_some_and(|until| until <= now()) {
+        if flag.text("name") != "lockout" || until.is_some_and(|until| until <= Timestamp::now()) {
             return None;
         }
-        if flag.time("starttime").is_some_and(|start| start > now()) {
+        if flag.time("starttime").is_some_and(|start| start > Timestamp::now()) {
             let why = text!("the lock begins in the future: import again after it begins, or lock the account");
             self.lose(Category::Locks, why, name.to_owned());
             return None;
@@ -293,7 +295,10 @@ impl Converter<'_> {
             .retain(|child| !(child.is("delay", ns::DELAY) && is_ours(child)));
         message.to.get_or_insert_with(|| account.clone());
         let from = message.from.get_or_insert_with(|| account.to_domain()).to_string();
-        let at = row.time("creationdate").filter(|at| *at < now()).unwrap_or(0);
+        let at = row
+            .time("creationdate")
+            .filter(|at| *at < Timestamp::now())
+            .unwrap_or(Timestamp::UNIX_EPOCH);
         // The three IDs before it are for the copies of an archived message.
         let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
         Some(Part::Offline {

@@ -5,9 +5,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    time::{SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
+use jiff::Timestamp;
 use protocol::{Element, Jid, Kind, MessageType, Stanza, ns};
 use sha2::{Digest as _, Sha256};
 use storage::LogId;
@@ -24,7 +25,8 @@ const TABLES: [(&str, Category, &str); 2] = [
     ("ofmucconversationlog", Category::RoomMessages, "logtime"),
     ("ofmessagearchive", Category::Messages, "sentdate"),
 ];
-const DAY_MICROS: i64 = 86_400_000_000;
+/// How far in the future a message may be dated.
+const SKEW_MAX: Duration = Duration::from_secs(3_600);
 /// Size from which a batch of messages is sent, in bytes. They are stored in one transaction.
 const BATCH_BYTES: usize = 4 << 20;
 /// Maximum size of a text that becomes a message.
@@ -38,7 +40,7 @@ pub(super) struct Survey {
     /// Localparts of those who have written or got a message.
     pub(super) users: BTreeSet<String>,
     /// Time and nickname of the last change of the subject, by `roomID`.
-    pub(super) subjects: HashMap<String, (i64, String)>,
+    pub(super) subjects: HashMap<String, (Timestamp, String)>,
 }
 
 impl Survey {
@@ -65,7 +67,7 @@ impl Converter<'_> {
                 if is_empty_subject(&row) {
                     return Ok(());
                 }
-                let at = row.time(time).unwrap_or(0);
+                let at = row.time(time).unwrap_or(Timestamp::UNIX_EPOCH);
                 let columns = [time, "messageid", "roomid", "sender", "fromjid", "tojid", "body"];
                 let digest = columns
                     .iter()
@@ -73,7 +75,7 @@ impl Converter<'_> {
                         hash.chain_update(row.text(it)).chain_update([0])
                     })
                     .finalize();
-                let (count, sum) = survey.days.entry((category, at / DAY_MICROS)).or_default();
+                let (count, sum) = survey.days.entry((category, day_number(at))).or_default();
                 (*count, *sum) = (
                     *count + 1,
                     sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|it| digest[it]))),
@@ -96,7 +98,7 @@ impl Converter<'_> {
     }
 
     pub(super) fn messages(&mut self, mut survey: Survey) -> Result<(), Text> {
-        let (data, rooms, latest) = (self.data, rooms::by_id(self.data)?, now() + DAY_MICROS / 24);
+        let (data, rooms, latest) = (self.data, rooms::by_id(self.data)?, Timestamp::now() + SKEW_MAX);
         let is_recorded = is_compliance(data);
         let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
         let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
@@ -108,16 +110,18 @@ impl Converter<'_> {
         for (table, category, time) in TABLES {
             data.progress.begin(category.label(), data.tables.len(table));
             // The last time, and the number of rows that have had it.
-            let mut same_time = (0, 0);
+            let mut same_time = (Timestamp::UNIX_EPOCH, 0);
             data.tables.each(table, |row| {
                 data.progress.advance(1);
-                let at = row.time(time).unwrap_or(0);
+                let at = row.time(time).unwrap_or(Timestamp::UNIX_EPOCH);
                 same_time = (at, if same_time.0 == at { same_time.1 + 1 } else { 0 });
-                if is_empty_subject(&row) || !survey.days.contains_key(&(category, at / DAY_MICROS)) {
+                if is_empty_subject(&row) || !survey.days.contains_key(&(category, day_number(at))) {
                     return Ok(());
                 }
                 let converted = match category {
-                    _ if at == 0 || at > latest => Err((text!("the timestamp is not valid"), row.place(table))),
+                    _ if at == Timestamp::UNIX_EPOCH || at > latest => {
+                        Err((text!("the timestamp is not valid"), row.place(table)))
+                    }
                     Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
                     _ => self.archived_message(&row, is_recorded),
                 };
@@ -335,17 +339,15 @@ pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> S
 }
 
 /// The first of four IDs for a message. Those of one millisecond keep their order by `number`.
-pub(super) fn log_id(at: i64, number: i64) -> i64 {
-    LogId::first_at(storage::time(at)).raw() + number.rem_euclid(1024) * 4
+pub(super) fn log_id(at: Timestamp, number: i64) -> i64 {
+    LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
 }
 
 /// The day of the message with this ID, counted from 1970.
 pub(crate) fn day_of(id: i64) -> i64 {
-    LogId::from_raw(id).timestamp().as_microsecond() / DAY_MICROS
+    day_number(LogId::from_raw(id).timestamp())
 }
 
-/// The time in microseconds since 1970.
-pub(super) fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+fn day_number(at: Timestamp) -> i64 {
+    at.as_second() / 86_400
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use jiff::Timestamp;
 use protocol::{
     Element, Jid, MessageType, Stanza,
     jid::escaping::localpart,
@@ -18,7 +19,7 @@ use super::{
     Converter,
     accounts::NAME_BYTES_MAX,
     invalid_address,
-    messages::{Survey, as_room_sends_it, log_id, now},
+    messages::{Survey, as_room_sends_it, log_id},
     stored, value_in,
 };
 use crate::{
@@ -190,7 +191,7 @@ impl Converter<'_> {
     }
 
     /// `last` has the time and the author of the last subject in the room's history.
-    fn subject(&mut self, row: &Row, room: &Room, last: Option<&(i64, String)>) -> Option<Part> {
+    fn subject(&mut self, row: &Row, room: &Room, last: Option<&(Timestamp, String)>) -> Option<Part> {
         let (text, place) = (row.filled("subject")?, || room.name.clone());
         // From schema 38 on, it may be a whole message.
         let message = (self.data.schema >= 38 && text.starts_with("<message"))
@@ -213,8 +214,8 @@ impl Converter<'_> {
             .map(|(at, _)| *at)
             .or(row.time("modificationdate"))
             .or(row.time("creationdate"))
-            .filter(|at| *at < now())
-            .unwrap_or(0);
+            .filter(|at| *at < Timestamp::now())
+            .unwrap_or(Timestamp::UNIX_EPOCH);
         let id = StanzaId {
             id: LogId::from_raw(log_id(at, -1) + 3).to_string(),
             by: room.jid.clone(),
