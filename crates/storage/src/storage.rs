@@ -100,7 +100,7 @@ impl Storage {
     #[crate::boxed]
     pub async fn migrate(options: &Options) -> Result<(), StorageError> {
         let db = Db::connect(options).await?;
-        let outcome = migrate::run(&db, options.clock.now_micros()).await;
+        let outcome = migrate::run(&db, options.clock.now()).await;
         db.close().await;
         outcome
     }
@@ -110,7 +110,7 @@ impl Storage {
     pub async fn open(options: &Options) -> Result<Self, StorageError> {
         let db = Db::connect(options).await?;
         requirements::warn_unless_durable(&db).await?;
-        migrate::run(&db, options.clock.now_micros()).await?;
+        migrate::run(&db, options.clock.now()).await?;
         db.enforce_epoch().await?;
         let clock = Arc::new(ServerClock::new(Arc::clone(&options.clock)));
         let ids = Arc::new(LogClock::new(clock.clone(), options.node));

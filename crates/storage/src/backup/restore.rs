@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
 
 use super::SnapshotInfo;
@@ -36,7 +37,7 @@ pub struct Restore {
     /// Schema version of the tables before the restore.
     found: i64,
     info: SnapshotInfo,
-    now: i64,
+    now: Timestamp,
 }
 
 /// Reason why a copy cannot be restored.
@@ -93,7 +94,7 @@ impl Restore {
         if version > known {
             return Err(RestoreError::TooNew { found: version, known });
         }
-        let (mut db, now) = (Db::connect(options).await?, options.clock.now_micros());
+        let (mut db, now) = (Db::connect(options).await?, options.clock.now());
         let found = migrate::inspect(&db).await?.found;
         if found > version && !migrate::takes_rows_of(found, version) {
             return Err(RestoreError::TooOld(found));

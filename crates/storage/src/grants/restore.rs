@@ -1,5 +1,7 @@
 //! Carries locks and deletions across a restore that replaces the whole database.
 
+use jiff::Timestamp;
+
 use super::RevocationEvent;
 use crate::db::{Db, Row, args};
 use crate::{Lock, StorageError};
@@ -13,10 +15,10 @@ pub(crate) struct Leavers(Vec<Leaver>);
 struct Leaver {
     domain: String,
     localpart: String,
-    /// Expiry of a temporary lock, in microseconds since 1970.
-    until: Option<i64>,
+    /// Expiry of a temporary lock.
+    until: Option<Timestamp>,
     /// An account that was created after this time is a namesake.
-    deleted_at: Option<i64>,
+    deleted_at: Option<Timestamp>,
     /// Whether it was deleted or dropped, and not merely locked.
     is_gone: bool,
 }
@@ -33,7 +35,7 @@ impl Lock {
 }
 
 impl Leavers {
-    pub(crate) async fn read(db: &Db, schema: i64, now: i64) -> Result<Self, StorageError> {
+    pub(crate) async fn read(db: &Db, schema: i64, now: Timestamp) -> Result<Self, StorageError> {
         const LEAVERS: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
              NULL, a.left_source_at FROM accounts a JOIN hosts h ON h.id = a.host_id \
              WHERE a.left_source_at IS NOT NULL OR (a.locked = 1 AND (a.locked_until IS NULL OR a.locked_until > ?)) \
@@ -64,8 +66,12 @@ impl Leavers {
             is_gone,
         } in self.0
         {
-            let end = until.unwrap_or(i64::MAX);
-            let values = args![domain.as_str(), localpart.as_str(), deleted_at.unwrap_or(i64::MAX)];
+            let end = until.unwrap_or(Timestamp::MAX);
+            let values = args![
+                domain.as_str(),
+                localpart.as_str(),
+                deleted_at.unwrap_or(Timestamp::MAX)
+            ];
             let Some(row) = tx.row(FIND, values).await? else {
                 continue;
             };
@@ -86,8 +92,8 @@ impl Leaver {
         Ok(Self {
             domain: row.text(0)?,
             localpart: row.text(1)?,
-            until: row.maybe_int(2)?,
-            deleted_at: row.maybe_int(3)?,
+            until: row.maybe_time(2)?,
+            deleted_at: row.maybe_time(3)?,
             is_gone: row.maybe_int(4)?.is_some(),
         })
     }

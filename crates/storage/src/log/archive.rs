@@ -302,7 +302,7 @@ mod tests {
     #[tokio::test]
     async fn a_page_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
-        migrate::run(&db, 0).await.unwrap();
+        migrate::run(&db, crate::time(0)).await.unwrap();
 
         for (sql, index) in ALL
             .map(|sql| (sql, "message_log_archive"))

@@ -173,7 +173,7 @@ mod tests {
     #[tokio::test]
     async fn acknowledgements_find_rows_by_primary_key() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
-        migrate::run(&db, 0).await.unwrap();
+        migrate::run(&db, crate::time(0)).await.unwrap();
 
         let sized = Sized::new();
         for (size, sql) in sized.deletes.iter().chain(&sized.marks) {

@@ -17,6 +17,7 @@ mod tests;
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
+use jiff::Timestamp;
 use tracing::{info, warn};
 
 pub use self::error::SchemaError;
@@ -54,17 +55,17 @@ pub struct Applied {
     pub version: i64,
     /// Short description.
     pub name: &'static str,
-    /// Time at which it was applied, in microseconds since 1970.
-    pub at: i64,
+    /// Time at which it was applied.
+    pub at: Timestamp,
 }
 
 /// Applies the missing migrations. Fails with a [`SchemaError`] if the tables do not fit this program.
-pub(crate) async fn run(db: &Db, now: i64) -> Result<(), StorageError> {
+pub(crate) async fn run(db: &Db, now: Timestamp) -> Result<(), StorageError> {
     apply(db, MIGRATIONS, now).await
 }
 
 /// Applies the missing migrations up to this version, for a restore of older tables.
-pub(crate) async fn run_until(db: &Db, version: i64, now: i64) -> Result<(), StorageError> {
+pub(crate) async fn run_until(db: &Db, version: i64, now: Timestamp) -> Result<(), StorageError> {
     apply(db, until(MIGRATIONS, version), now).await
 }
 
@@ -124,7 +125,7 @@ pub(crate) async fn applied(db: &Db) -> Result<Vec<Applied>, StorageError> {
             Ok(Applied {
                 version,
                 name: known.map_or("unknown, from a newer version", |migration| migration.name),
-                at: row.int(1)?,
+                at: row.time(1)?,
             })
         })
         .collect()
@@ -183,7 +184,7 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
 
 /// Tries until it gets the locks of the tables. A backup may read one for an hour, and the queries of running servers
 /// queue behind a migration that waits for it. So each attempt waits only briefly.
-async fn apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), StorageError> {
+async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
     let mut pause = FIRST_PAUSE;
     loop {
         match try_apply(db, migrations, now).await {
@@ -199,7 +200,7 @@ async fn apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), Storag
 
 /// Runs in one transaction. MySQL has none for schema changes: there, all statements can run again after an interrupted
 /// migration.
-async fn try_apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), StorageError> {
+async fn try_apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
     let mut tx = LongTransaction::on_pool(db, Access::Write).await?;
     exclude_starts(&mut tx, db.kind()).await?;
     let result = apply_locked(db, &mut tx, migrations, now).await;
@@ -217,7 +218,7 @@ async fn apply_locked(
     db: &Db,
     tx: &mut LongTransaction,
     migrations: &[Migration],
-    now: i64,
+    now: Timestamp,
 ) -> Result<(), StorageError> {
     let schema = Schema::read(tx, db.kind()).await?;
     schema.check(migrations).await?;

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
+use jiff::Timestamp;
 
 use super::list::{Migration, newest, until};
 use super::{SchemaError, in_memory};
@@ -126,7 +127,7 @@ impl Schema {
         &self,
         tx: &mut LongTransaction,
         migration: &Migration,
-        now: i64,
+        now: Timestamp,
     ) -> Result<(), StorageError> {
         self.record_checksum(tx, migration).await?;
         let insert = "INSERT INTO schema_versions (version, applied_at) VALUES (?, ?)";

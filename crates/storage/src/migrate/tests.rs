@@ -36,7 +36,7 @@ async fn database() -> Db {
 
 async fn refusal(db: &Db, migrations: &[Migration]) -> SchemaError {
     let inspected = inspect_for(db, migrations).await.unwrap_err();
-    match (inspected, apply(db, migrations, 99).await.unwrap_err()) {
+    match (inspected, apply(db, migrations, crate::time(99)).await.unwrap_err()) {
         (StorageError::Schema(inspected), StorageError::Schema(applied)) if inspected == applied => applied,
         others => panic!("{others:?}"),
     }
@@ -50,12 +50,12 @@ async fn a_newer_program_applies_the_missing_migrations_once() {
         (found, known)
     };
     assert_eq!(state(1).await, (0, 1));
-    apply(&db, &program(1), 10).await.unwrap();
+    apply(&db, &program(1), crate::time(10)).await.unwrap();
     assert_eq!(state(4).await, (1, 4));
-    apply(&db, &program(4), 20).await.unwrap();
-    apply(&db, &program(4), 30).await.unwrap();
+    apply(&db, &program(4), crate::time(20)).await.unwrap();
+    apply(&db, &program(4), crate::time(30)).await.unwrap();
     let applied = applied(&db).await.unwrap();
-    let applied: Vec<_> = applied.iter().map(|it| (it.version, it.at)).collect();
+    let applied: Vec<_> = applied.iter().map(|it| (it.version, it.at.as_microsecond())).collect();
     assert_eq!(applied, [(1, 10), (2, 20), (3, 20), (4, 20)]);
     let sender = db.row("SELECT sender FROM letters", args![]).await.unwrap().unwrap();
     assert_eq!(sender.text(0).unwrap(), "romeo");
@@ -65,8 +65,8 @@ async fn a_newer_program_applies_the_missing_migrations_once() {
 async fn the_previous_program_still_starts_and_an_older_one_is_told_which_release_to_run() {
     let db = database().await;
     for (count, release) in [(3, "2.0"), (4, "3.0")] {
-        apply(&db, &program(count), 10).await.unwrap();
-        apply(&db, &program(count - 1), 20).await.unwrap();
+        apply(&db, &program(count), crate::time(10)).await.unwrap();
+        apply(&db, &program(count - 1), crate::time(20)).await.unwrap();
         let (found, release) = (newest(&program(count)), release.to_owned());
         let refused = refusal(&db, &program(count - 2)).await;
         assert_eq!(refused, SchemaError::TooNew { found, release });
@@ -76,7 +76,7 @@ async fn the_previous_program_still_starts_and_an_older_one_is_told_which_releas
 #[tokio::test]
 async fn an_edited_migration_is_refused_and_no_later_one_is_applied() {
     let db = database().await;
-    apply(&db, &program(2), 10).await.unwrap();
+    apply(&db, &program(2), crate::time(10)).await.unwrap();
     let mut edited = program(3);
     edited[1].sqlite = "ALTER TABLE letters ADD COLUMN sender blob";
     assert_eq!(refusal(&db, &edited).await, SchemaError::Edited { version: 2 });
@@ -88,9 +88,9 @@ async fn a_migration_that_fails_leaves_no_trace() {
     let db = database().await;
     let mut migrations = program(2);
     migrations[1].sqlite = "CREATE TABLE half (id integer); SELECT nonsense";
-    apply(&db, &migrations, 10).await.unwrap_err();
+    apply(&db, &migrations, crate::time(10)).await.unwrap_err();
     assert_eq!(inspect_for(&db, &migrations).await.unwrap().found, 0);
-    apply(&db, &program(2), 20).await.unwrap();
+    apply(&db, &program(2), crate::time(20)).await.unwrap();
 }
 
 #[test]
@@ -114,8 +114,8 @@ fn only_an_upgrade_that_skips_a_release_needs_stopped_servers() {
 async fn version_0_1_0_rejects_the_upgraded_schema_and_names_the_offline_upgrade() {
     let db = database().await;
     let released = until(MIGRATIONS, 22);
-    apply(&db, released, 10).await.unwrap();
-    run(&db, 20).await.unwrap();
+    apply(&db, released, crate::time(10)).await.unwrap();
+    run(&db, crate::time(20)).await.unwrap();
 
     let message = refusal(&db, released).await.to_string();
     assert!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");

@@ -458,7 +458,7 @@ mod tests {
     #[tokio::test]
     async fn the_public_list_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
-        migrate::run(&db, 0).await.unwrap();
+        migrate::run(&db, crate::time(0)).await.unwrap();
 
         let steps = db.plan(RoomList::Public.page()).await;
         assert_eq!(steps.len(), 1, "{steps:?}");

@@ -24,7 +24,9 @@ async fn every_database_reports_its_state(g: Fixture) {
     );
     let migrations = health.migrations.unwrap();
     assert!(
-        migrations.iter().any(|step| step.version == 1 && step.at > 0),
+        migrations
+            .iter()
+            .any(|step| step.version == 1 && step.at > storage::time(0)),
         "{migrations:?}"
     );
     assert!(
