@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
 use nix::time::{ClockId, clock_gettime};
 
 use crate::lease::Micros;
@@ -28,6 +29,16 @@ pub(crate) fn now() -> Micros {
 pub(crate) fn since_1970() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+}
+
+/// System time, at the precision of the Raft log.
+pub(crate) fn wall_time() -> Timestamp {
+    timestamp(since_1970())
+}
+
+/// Decodes a time from the Raft log, saturating at the ends of the calendar.
+pub(crate) fn timestamp(micros: i64) -> Timestamp {
+    Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }
 
 /// Simulated clock for tests, based on tokio's paused time.

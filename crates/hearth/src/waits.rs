@@ -110,7 +110,7 @@ impl Waits {
             let cause = slow_cause(processor, database, was);
             if cause != was {
                 log_change(cause, processor, database);
-                let since = SystemClock.now_micros();
+                let since = SystemClock.now();
                 *self.slowness.lock() = cause.map(|cause| Slowness { cause, since });
             }
         }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use rpc::{Request, RpcError};
 use storage::{NewServer, NodeStatus, ServerState, StorageError};
@@ -75,8 +76,8 @@ pub enum MemberStatus {
 pub struct MemberInfo {
     /// Node id.
     pub node: NodeId,
-    /// Time of joining, in microseconds since 1970, UTC.
-    pub joined_at_micros: i64,
+    /// Time of joining.
+    pub joined_at: Timestamp,
     /// `true` if it is a Raft voter.
     pub is_voter: bool,
 }

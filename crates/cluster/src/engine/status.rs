@@ -107,7 +107,7 @@ impl Driver {
                 .values()
                 .map(|member| MemberInfo {
                     node: member.node,
-                    joined_at_micros: member.joined_at_micros,
+                    joined_at: crate::clock::timestamp(member.joined_at_micros),
                     is_voter: voters.contains(&member.node),
                 })
                 .collect();

@@ -1,13 +1,15 @@
 //! Servers that were refused because they are not in the database.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 
 /// Time after which a refused server is forgotten.
-const LIFETIME_MICROS: i64 = 3_600 * 1_000_000;
+const LIFETIME: Duration = Duration::from_secs(3_600);
 /// Time in which further attempts of a server are not recorded again.
-const INTERVAL_MICROS: i64 = 60 * 1_000_000;
+const INTERVAL: Duration = Duration::from_secs(60);
 /// Limit for recorded servers. An operator needs only a few examples.
 const MAX_SERVERS: usize = 16;
 
@@ -16,8 +18,8 @@ const MAX_SERVERS: usize = 16;
 pub struct RefusedServer {
     /// Address from which it connected.
     pub address: IpAddr,
-    /// Time of an attempt, in microseconds since 1970, UTC. It is the last one, or at most a minute older.
-    pub at_micros: i64,
+    /// Time of an attempt. It is the last one, or at most a minute older.
+    pub at: Timestamp,
 }
 
 #[derive(Default)]
@@ -25,12 +27,12 @@ pub(super) struct RefusedServers(Mutex<Vec<RefusedServer>>);
 
 impl RefusedServers {
     /// Records an attempt. Returns `false` if it needs no log line: there was one lately, or there are too many.
-    pub(super) fn record(&self, address: IpAddr, now: i64) -> bool {
+    pub(super) fn record(&self, address: IpAddr, now: Timestamp) -> bool {
         let address = address.to_canonical();
         let mut servers = self.0.lock();
-        servers.retain(|server| now - server.at_micros < LIFETIME_MICROS);
+        servers.retain(|server| now < server.at + LIFETIME);
         let known = servers.iter().position(|server| server.address == address);
-        if known.is_some_and(|index| now - servers[index].at_micros < INTERVAL_MICROS) {
+        if known.is_some_and(|index| now < servers[index].at + INTERVAL) {
             return false;
         }
         if let Some(index) = known {
@@ -39,17 +41,14 @@ impl RefusedServers {
         if servers.len() >= MAX_SERVERS {
             return false;
         }
-        servers.push(RefusedServer {
-            address,
-            at_micros: now,
-        });
+        servers.push(RefusedServer { address, at: now });
         true
     }
 
     /// Returns the recorded servers, the last one last.
-    pub(super) fn recent(&self, now: i64) -> Vec<RefusedServer> {
+    pub(super) fn recent(&self, now: Timestamp) -> Vec<RefusedServer> {
         let servers = self.0.lock();
-        let recent = servers.iter().filter(|server| now - server.at_micros < LIFETIME_MICROS);
+        let recent = servers.iter().filter(|server| now < server.at + LIFETIME);
         recent.copied().collect()
     }
 }
@@ -58,26 +57,29 @@ impl RefusedServers {
 mod tests {
     use super::*;
 
+    const START: Timestamp = Timestamp::UNIX_EPOCH;
+    const TICK: Duration = Duration::from_micros(1);
+
     #[test]
     fn a_server_is_recorded_once_a_minute_and_forgotten_after_an_hour() {
         let servers = RefusedServers::default();
         let [one, two] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
-        assert!(servers.record(one, 0));
-        assert!(!servers.record(one, INTERVAL_MICROS - 1));
-        assert!(servers.record(two, 1) && servers.record(one, INTERVAL_MICROS));
+        assert!(servers.record(one, START));
+        assert!(!servers.record(one, START + INTERVAL - TICK));
+        assert!(servers.record(two, START + TICK) && servers.record(one, START + INTERVAL));
         let addresses: Vec<_> = servers
-            .recent(INTERVAL_MICROS)
+            .recent(START + INTERVAL)
             .iter()
             .map(|server| server.address)
             .collect();
         assert_eq!(addresses, [two, one]);
-        assert_eq!(servers.recent(INTERVAL_MICROS + LIFETIME_MICROS), []);
+        assert_eq!(servers.recent(START + INTERVAL + LIFETIME), []);
     }
 
     #[test]
     fn many_servers_cannot_fill_memory_or_log() {
         let servers = RefusedServers::default();
-        let recorded = (0..=255_u8).filter(|last| servers.record([192, 0, 2, *last].into(), 0));
+        let recorded = (0..=255_u8).filter(|last| servers.record([192, 0, 2, *last].into(), START));
         assert_eq!(recorded.count(), MAX_SERVERS);
     }
 }

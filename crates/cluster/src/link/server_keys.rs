@@ -103,7 +103,7 @@ impl ServerKeys {
 
     /// Records and logs that a server at this address was refused because it is not registered.
     pub(crate) fn on_refused(&self, address: IpAddr) {
-        if self.refused.record(address, crate::clock::since_1970()) {
+        if self.refused.record(address, crate::clock::wall_time()) {
             tracing::warn!(
                 target: "cluster",
                 %address,
@@ -114,7 +114,7 @@ impl ServerKeys {
 
     /// Returns the servers that were refused in the last hour.
     pub(crate) fn refused(&self) -> Vec<RefusedServer> {
-        self.refused.recent(crate::clock::since_1970())
+        self.refused.recent(crate::clock::wall_time())
     }
 
     /// Records that the server at this address does not find this one in its database. Logs the first of several

@@ -80,12 +80,12 @@ impl ClusterLive for LocalCluster {
         let members = here.members.iter().map(|member| ClusterMember {
             node: member.node.0,
             sessions: self.sessions(member.node),
-            joined_at_micros: Some(member.joined_at_micros),
+            joined_at: Some(member.joined_at),
             is_voter: member.is_voter,
         });
         let refused = here.refused.iter().map(|server| RefusedServer {
             address: server.address,
-            at: ops::time(server.at_micros),
+            at: server.at,
         });
         LocalClusterState {
             node_status: match here.member_status {

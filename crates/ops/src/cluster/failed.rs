@@ -24,14 +24,16 @@ const MINUTE_MICROS: i64 = 60 * 1_000_000;
 
 impl FailedServer {
     /// The failed ones of these servers, by name. A server that was stopped is not among them, because it has left the
-    /// list. `now` is in microseconds since 1970.
-    pub(super) fn among(servers: &[Server], here: &LocalClusterState, now: i64) -> Vec<Self> {
+    /// list.
+    pub(super) fn among(servers: &[Server], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
         let others = servers.iter().filter(|server| Some(server.id) != here.node);
         let failed = others.filter_map(|server| {
             // While the database stores nothing, and just after that, no server has a recent heartbeat.
             let is_in_touch = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
             let is_silent = is_silent(server) && !is_in_touch;
-            let since = now.saturating_sub(server.silent_millis.saturating_mul(1000));
+            let since = now
+                .as_microsecond()
+                .saturating_sub(server.silent_millis.saturating_mul(1000));
             (is_silent || server.state.node_status == NodeStatus::Fenced).then(|| Self {
                 node: server.id,
                 name: server.name.clone(),
@@ -72,7 +74,11 @@ mod tests {
 
     fn check(server: &Server, expected: Option<Option<i64>>) {
         let here = LocalClusterState::alone(Some(1));
-        let failed = FailedServer::among(std::slice::from_ref(server), &here, 10 * MINUTE_MICROS + 5_000_000);
+        let failed = FailedServer::among(
+            std::slice::from_ref(server),
+            &here,
+            time(10 * MINUTE_MICROS + 5_000_000),
+        );
         let since = failed
             .first()
             .map(|failed| failed.silent_since.map(Timestamp::as_microsecond));

@@ -100,7 +100,7 @@ impl Node {
             state: state(server, here),
             senior: here.senior == Some(server.id),
             sessions: member.map(|member| member.sessions),
-            joined_at: member.and_then(|member| member.joined_at_micros).map(time),
+            joined_at: member.and_then(|member| member.joined_at),
             id: server.id,
             name: server.name.clone(),
             link_name: link_name(server, all),
@@ -115,8 +115,8 @@ impl Node {
 }
 
 impl ClusterSummary {
-    /// Summary of this state. `read_at` is the time when the servers were read, in microseconds since 1970.
-    pub(super) fn of(here: LocalClusterState, servers: &[Server], read_at: i64) -> Self {
+    /// Summary of this state. `read_at` is the time when the servers were read.
+    pub(super) fn of(here: LocalClusterState, servers: &[Server], read_at: Timestamp) -> Self {
         let senior = here.senior.map(|senior| {
             let named = servers.iter().find(|server| server.id == senior);
             named.map_or_else(|| format!("number {senior}"), |server| server.name.clone())
@@ -229,7 +229,7 @@ mod tests {
     fn another_server_is_slow_by_its_last_report_and_this_one_by_its_own_state() {
         let slow = Some(storage::Slowness {
             cause: storage::SlowCause::Database,
-            since: 7,
+            since: time(7),
         });
         for (id, silent_millis, stored, local, expected) in [
             (2, 0, slow, None, slow),
@@ -251,7 +251,7 @@ mod tests {
                 expected.map(Slow::from),
                 "{servers:?}"
             );
-            let summary = ClusterSummary::of(here, &servers, 0);
+            let summary = ClusterSummary::of(here, &servers, Timestamp::UNIX_EPOCH);
             assert_eq!(
                 summary.slow.first().map(|server| server.slowness),
                 expected.map(Slow::from),

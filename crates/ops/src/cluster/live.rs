@@ -140,8 +140,8 @@ pub struct ClusterMember {
     pub node: u64,
     /// Number of client sessions.
     pub sessions: u64,
-    /// Time of joining, in microseconds since 1970.
-    pub joined_at_micros: Option<i64>,
+    /// Time of joining.
+    pub joined_at: Option<Timestamp>,
     /// Whether the node votes.
     pub is_voter: bool,
 }

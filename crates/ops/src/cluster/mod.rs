@@ -33,6 +33,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use storage::{NodeStatus, Server, Storage, StorageError};
 use text::Translatable;
 
@@ -75,8 +76,8 @@ pub struct Clustering {
 #[derive(Default)]
 struct LastServers {
     servers: Vec<Server>,
-    /// Time of the reading, in microseconds since 1970.
-    read_at: i64,
+    /// Time of the reading.
+    read_at: Timestamp,
     /// Node ID of this server at that time.
     node: Option<u64>,
 }
@@ -199,7 +200,7 @@ impl Clustering {
     pub async fn summary(&self) -> ClusterSummary {
         let here = self.live.here();
         if !self.has_servers_to_report(&here) {
-            return ClusterSummary::of(here, &[], 0);
+            return ClusterSummary::of(here, &[], Timestamp::UNIX_EPOCH);
         }
         let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
         self.summary_of(here, servers.ok().and_then(Result::ok))
@@ -210,7 +211,7 @@ impl Clustering {
     pub fn last_summary(&self) -> ClusterSummary {
         let here = self.live.here();
         if !self.has_servers_to_report(&here) {
-            return ClusterSummary::of(here, &[], 0);
+            return ClusterSummary::of(here, &[], Timestamp::UNIX_EPOCH);
         }
         self.summary_of(here, None)
     }
@@ -224,7 +225,7 @@ impl Clustering {
     fn summary_of(&self, here: LocalClusterState, servers: Option<Vec<Server>>) -> ClusterSummary {
         let mut last = self.last_servers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(servers) = servers {
-            let read_at = self.storage.now_micros();
+            let read_at = self.storage.now();
             *last = LastServers {
                 servers,
                 read_at,

@@ -32,7 +32,7 @@ impl From<Slowness> for Slow {
         };
         Self {
             waits_for,
-            since: time(slowness.since),
+            since: slowness.since,
         }
     }
 }

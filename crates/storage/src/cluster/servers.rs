@@ -1,5 +1,6 @@
 //! Registry of all servers that share this database, with or without clustering.
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
@@ -56,8 +57,8 @@ pub enum NodeStatus {
 pub struct Slowness {
     /// The cause.
     pub cause: SlowCause,
-    /// Time when the server found that it is slow, in microseconds since 1970.
-    pub since: i64,
+    /// Time when the server found that it is slow.
+    pub since: Timestamp,
 }
 
 /// Resource that a slow server waits for.
@@ -245,7 +246,9 @@ impl Cluster {
     #[crate::boxed]
     pub async fn set_slowness(&self, server_key: &str, slowness: Option<Slowness>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE cluster_node SET slow_cause = ?, slow_since = ? WHERE server_key = ?";
-        let (cause, since) = slowness.map_or((0, 0), |slowness| (slowness.cause.column(), slowness.since));
+        let (cause, since) = slowness.map_or((0, Timestamp::UNIX_EPOCH), |slowness| {
+            (slowness.cause.column(), slowness.since)
+        });
         with_timeout(&self.db, self.db.execute(SET, args![cause, since, server_key])).await?;
         Ok(())
     }
@@ -362,7 +365,7 @@ impl SlowCause {
 
 impl Server {
     fn read(row: &Row) -> Result<Self, StorageError> {
-        let since = row.int(12)?;
+        let since = row.time(12)?;
         Ok(Self {
             id: number(row, 0)?,
             server_key: row.text(1)?,

@@ -405,7 +405,12 @@ async fn a_server_is_slow_until_it_recovers_or_restarts(g: Fixture) {
         cluster.register(&server(key, &[])).await.unwrap();
     }
     let stored = async || Vec::from_iter(servers(&g.storage).await.iter().map(|server| server.slowness));
-    let slow = |cause| Some(Slowness { cause, since: 1 << 50 });
+    let slow = |cause| {
+        Some(Slowness {
+            cause,
+            since: storage::time(1 << 50),
+        })
+    };
     for slowness in [slow(SlowCause::Processor), None, slow(SlowCause::Database)] {
         cluster.set_slowness("slow", slowness).await.unwrap();
         assert_eq!(stored().await, [None, slowness]);

@@ -278,7 +278,7 @@ async fn node_list_combines_database_and_cluster_state() {
     let member = ClusterMember {
         node: two,
         sessions: 9,
-        joined_at_micros: Some(7),
+        joined_at: Some(ops::time(7)),
         is_voter: true,
     };
     fixture.set_states([LocalClusterState {
@@ -586,7 +586,7 @@ async fn cluster_summary_names_the_failed_servers() {
     let member = |node| ClusterMember {
         node,
         sessions: 0,
-        joined_at_micros: None,
+        joined_at: None,
         is_voter: true,
     };
     fixture.set_states([LocalClusterState {
@@ -612,7 +612,7 @@ async fn cluster_summary_names_the_failed_servers() {
         node: Some(other + 1),
         slowness: Some(storage::Slowness {
             cause: storage::SlowCause::Database,
-            since: 0,
+            since: ops::time(0),
         }),
         ..local_state(NodeStatus::Member)
     }]);

@@ -85,7 +85,7 @@ async fn only_a_failed_server_can_be_removed() {
         members: vec![ClusterMember {
             node: member,
             sessions: 0,
-            joined_at_micros: None,
+            joined_at: None,
             is_voter: true,
         }],
         ..local_state(NodeStatus::Member)
