@@ -1,6 +1,7 @@
 //! Caches for the console: searching the entries of a cache as text, and clearing a cache.
 
 use futures_util::stream::{self, StreamExt};
+use jiff::Timestamp;
 use text::{StaticText, Text, Translatable, text};
 
 use super::definition::CacheDescription;
@@ -38,8 +39,8 @@ pub struct EntryText {
     pub value: String,
     /// Owner; `None` for a shared entry.
     pub owner: Option<NodeId>,
-    /// Expiry time in microseconds since 1970, UTC.
-    pub until_micros: Option<i64>,
+    /// Expiry time.
+    pub until: Option<Timestamp>,
     /// Size of key and value.
     pub bytes: usize,
 }
@@ -87,7 +88,7 @@ impl ClusteredCache {
                     key,
                     value,
                     owner: entry.owner,
-                    until_micros: entry.expires_at_micros,
+                    until: entry.expires_at_micros.map(crate::clock::timestamp),
                     bytes: entry.key.len() + entry.value.len(),
                 }
             })

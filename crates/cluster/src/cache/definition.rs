@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use text::StaticText;
 
@@ -39,8 +40,8 @@ pub enum Ttl {
     ForEver,
     /// This time from now on.
     For(Duration),
-    /// Until this time, in microseconds since 1970, UTC.
-    Until(i64),
+    /// Until this time.
+    Until(Timestamp),
 }
 
 /// Statistics of a table.
@@ -107,12 +108,12 @@ impl Definition {
 }
 
 impl Ttl {
-    /// Expiry time in microseconds since 1970; `None` for no expiry.
+    /// Expiry time as the Raft log encodes it; `None` for no expiry.
     pub(super) fn until(self) -> Option<i64> {
         match self {
             Self::ForEver => None,
             Self::For(time) => Some(clock::since_1970().saturating_add(micros(time))),
-            Self::Until(moment) => Some(moment),
+            Self::Until(moment) => Some(moment.as_microsecond()),
         }
     }
 }

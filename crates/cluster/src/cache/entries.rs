@@ -225,7 +225,7 @@ where
             stamp: entry.stamp,
             owner: entry.owner,
             is_mine: entry.owner == Some(me),
-            until_micros: entry.expires_at_micros,
+            until: entry.expires_at_micros.map(crate::clock::timestamp),
         })
     }
 }

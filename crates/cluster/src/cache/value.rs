@@ -1,6 +1,7 @@
 //! Cached values and the results of writes.
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::{NodeId, clock};
@@ -16,8 +17,8 @@ pub struct CachedValue<V> {
     pub owner: Option<NodeId>,
     /// `true` if this node is the owner.
     pub is_mine: bool,
-    /// Expiry time in microseconds since 1970, UTC.
-    pub until_micros: Option<i64>,
+    /// Expiry time.
+    pub until: Option<Timestamp>,
 }
 
 /// Result of a write.
@@ -35,7 +36,7 @@ pub enum WriteResult<V> {
 
 impl<V> CachedValue<V> {
     pub(super) fn is_expired(&self) -> bool {
-        self.until_micros.is_some_and(|at| at <= clock::since_1970())
+        self.until.is_some_and(|at| at.as_microsecond() <= clock::since_1970())
     }
 }
 

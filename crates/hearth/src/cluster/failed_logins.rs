@@ -108,13 +108,7 @@ impl SharedFailures for SharedCounter {
     fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)> {
         let entries = self.failures.entries().into_iter();
         entries
-            .map(|(source, cached)| {
-                (
-                    source,
-                    cached.value,
-                    cached.until_micros.map_or(Timestamp::MAX, storage::time),
-                )
-            })
+            .map(|(source, cached)| (source, cached.value, cached.until.unwrap_or(Timestamp::MAX)))
             .collect()
     }
 
@@ -147,8 +141,8 @@ async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedL
         logins.iter().for_each(|login| failures.count(login));
         // The time window starts with the first failure; later ones do not extend it.
         let until = held
-            .and_then(|held| held.until_micros)
-            .or_else(|| logins.iter().map(|login| login.until.as_microsecond()).max());
+            .and_then(|held| held.until)
+            .or_else(|| logins.iter().map(|login| login.until).max());
         (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::ForEver, Ttl::Until)))
     };
     if let Err(error) = failures.update(source, change).await {

@@ -195,7 +195,7 @@ fn entries(caches: &ClusteredCache, filter: EntriesFilter) -> Option<EntriesPage
         key: entry.key,
         value: entry.value,
         owner: entry.owner.map(|owner| owner.0),
-        until: entry.until_micros.map(ops::time),
+        until: entry.until,
         bytes: entry.bytes as u64,
     });
     Some(EntriesPage {
