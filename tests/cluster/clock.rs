@@ -16,7 +16,7 @@ use crate::{
 async fn timestamps_recover_from_an_id_in_the_future() -> Result<()> {
     let database = fresh(Kind::Postgres).await?;
     let storage = Storage::open(&Options::new(database.url())).await?;
-    let ahead = LogId::first_at(storage::time(SystemClock.now_micros() + 20 * 3_600_000_000));
+    let ahead = LogId::first_at(storage::time(SystemClock.now().as_microsecond() + 20 * 3_600_000_000));
     let row = StoredMessage::archived(LogOwner::Room(i64::MAX), ahead, "romeo@localhost", "<message/>");
     storage.log().append(row)?.await?;
     storage.close().await?;

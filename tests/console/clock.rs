@@ -13,8 +13,8 @@ use crate::fixture::{self, Fixture, OTHER, eventually};
 struct LongAgo;
 
 impl Clock for LongAgo {
-    fn now_micros(&self) -> i64 {
-        storage::earlier(SystemClock.now(), storage::days(400)).as_microsecond()
+    fn now(&self) -> jiff::Timestamp {
+        storage::earlier(SystemClock.now(), storage::days(400))
     }
 }
 

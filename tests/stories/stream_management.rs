@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
+use jiff::Timestamp;
 use protocol::{Element, Jid, ns, xep::delay::Delay};
 use storage::{Clock, SystemClock};
 use testkit::{
@@ -157,10 +158,10 @@ async fn a_message_keeps_its_id_when_the_stream_is_resumed() {
     assert_eq!(again[0].find("stanza-id", ns::STANZA_IDS), Some(id));
 }
 
-/// Time at which a message was sent, in microseconds since 1970. `None` if the message does not tell it.
-fn sent_at(message: &Element) -> Option<i64> {
+/// Time at which a message was sent. `None` if the message does not tell it.
+fn sent_at(message: &Element) -> Option<Timestamp> {
     let delay = message.find("delay", ns::DELAY).and_then(Delay::parse)?;
-    Some(delay.stamp.as_microsecond())
+    Some(delay.stamp)
 }
 
 #[tokio::test]
@@ -176,7 +177,7 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
         juliet.ask_ack().await;
 
         let lost = juliet.cut();
-        let began = SystemClock.now_micros();
+        let began = SystemClock.now();
         romeo.say(&lost.jid, [2]).await;
         let not_stored = "<body>3</body><no-store xmlns='urn:xmpp:hints'/>";
         romeo
@@ -186,7 +187,7 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
             ))
             .await;
         romeo.settle().await;
-        let ended = SystemClock.now_micros();
+        let ended = SystemClock.now();
         let session = server.router.directory().find(&lost.jid);
         let session = session.expect("the stream can be resumed");
         testkit::wait::until(|| !session.stats.is_connected()).await;
@@ -219,10 +220,10 @@ async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in
     let mut romeo = SmClient::user(&server, "romeo").await;
     let lost = SmClient::user(&server, "juliet").await.cut();
     let (account, resource) = (lost.jid.to_bare(), lost.jid.resource().expect("a full address"));
-    let began = SystemClock.now_micros();
+    let began = SystemClock.now();
     romeo.say(&account, 0..WAITING).await;
     romeo.settle().await;
-    let ended = SystemClock.now_micros();
+    let ended = SystemClock.now();
 
     let mut again = server.client(&account, resource).await;
     let mut received = Vec::new();
@@ -427,10 +428,10 @@ async fn undelivered_messages_of_an_expired_stream_go_to_another_client() {
     let mut other = server.client(&juliet.jid.to_bare(), "balcony").await;
     other.available().await;
     let lost = juliet.cut();
-    let began = SystemClock.now_micros();
+    let began = SystemClock.now();
     romeo.say(&lost.jid, 1..=20).await;
     romeo.settle().await;
-    let ended = SystemClock.now_micros();
+    let ended = SystemClock.now();
     for number in 1..=20 {
         let message = other.message().await;
         assert_eq!(body(&message), Some(number));

@@ -34,8 +34,8 @@ impl SigningKey for Key {
 struct Time(AtomicI64);
 
 impl Clock for Time {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::SeqCst)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 

@@ -140,7 +140,7 @@ impl LogClock {
 
     /// Makes an id that is greater than all ids made or seen before.
     pub fn next_id(&self) -> LogId {
-        let now = self.clock.now_micros() + self.offset.load(Ordering::Acquire) - EPOCH_MICROS;
+        let now = self.clock.now().as_microsecond() + self.offset.load(Ordering::Acquire) - EPOCH_MICROS;
         let mut last = self.last.load(Ordering::Relaxed);
         loop {
             let micros = now.max(last + 1);
@@ -177,8 +177,8 @@ mod tests {
     struct ManualClock(AtomicI64);
 
     impl Clock for ManualClock {
-        fn now_micros(&self) -> i64 {
-            self.0.load(Ordering::Relaxed)
+        fn now(&self) -> Timestamp {
+            crate::time(self.0.load(Ordering::Relaxed))
         }
     }
 

@@ -289,16 +289,10 @@ impl Storage {
         &self.inner.self_tests
     }
 
-    /// Current time of the storage's clock, in microseconds since 1970.
-    #[must_use]
-    pub fn now_micros(&self) -> i64 {
-        self.inner.clock.now_micros()
-    }
-
     /// The same, as a time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        crate::time(self.now_micros())
+        self.inner.clock.now()
     }
 
     /// The checked clock, which also converts between log IDs and times.

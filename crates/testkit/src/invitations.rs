@@ -21,7 +21,7 @@ pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut Ne
         account: None,
         groups: Vec::new(),
         uses: 1,
-        expires_at: storage::time(storage.now_micros() + 3_600_000_000),
+        expires_at: storage.now() + jiff::SignedDuration::from_hours(1),
         card: None,
     };
     change(&mut new);

@@ -23,8 +23,8 @@ use web::{HttpLimits, HttpListener, file_routes};
 struct Time(AtomicI64);
 
 impl Clock for Time {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::SeqCst)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 

@@ -25,7 +25,7 @@ impl Fixture {
 
     /// The code of the present time step, or of one next to it. Each code works once.
     fn code(&self, steps: i64) -> String {
-        let step = self.harness.router.storage().now_micros() / STEP_MICROS + steps;
+        let step = self.harness.router.storage().now().as_microsecond() / STEP_MICROS + steps;
         let hash = Hash::Sha1.hmac(&SECRET, &[&step.to_be_bytes()]);
         let at = usize::from(hash[19] & 15);
         let word = u32::from_be_bytes([hash[at], hash[at + 1], hash[at + 2], hash[at + 3]]);

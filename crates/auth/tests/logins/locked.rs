@@ -40,7 +40,7 @@ async fn a_lock_is_reported_only_after_the_correct_password() {
 #[tokio::test]
 async fn a_lock_with_an_expiry_time_ends_by_itself() {
     let world = World::new().await;
-    let until = Some(world.clock.now_micros() + HOUR);
+    let until = Some(world.clock.now().as_microsecond() + HOUR);
     world
         .storage
         .accounts()

@@ -14,14 +14,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn stored(world: &World) -> (FailedLogin, u64) {
     let read = async {
         loop {
-            let now = world.clock.now_micros();
-            if let Some(last) = world
-                .storage
-                .failed_logins()
-                .last(world.juliet, storage::time(now))
-                .await
-                .unwrap()
-            {
+            let now = world.clock.now();
+            if let Some(last) = world.storage.failed_logins().last(world.juliet, now).await.unwrap() {
                 return last;
             }
             tokio::task::yield_now().await;

@@ -43,7 +43,7 @@ impl World {
             account: Some(contact),
             groups: Vec::new(),
             uses: 100,
-            expires_at: storage::time(self.storage.now_micros() + HOUR),
+            expires_at: storage::time(self.storage.now().as_microsecond() + HOUR),
             card: None,
         };
         self.storage.invitations().add(&new).await.unwrap();

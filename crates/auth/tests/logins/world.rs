@@ -35,8 +35,8 @@ pub(crate) struct World {
 pub(crate) struct ManualClock(AtomicI64);
 
 impl Clock for ManualClock {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::Relaxed))
     }
 }
 

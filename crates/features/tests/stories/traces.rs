@@ -136,8 +136,8 @@ struct Site {
 struct Time(AtomicI64);
 
 impl Clock for Time {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::SeqCst)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 

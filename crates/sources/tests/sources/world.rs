@@ -47,8 +47,8 @@ pub(crate) struct World {
 struct ShiftedClock(AtomicI64);
 
 impl Clock for ShiftedClock {
-    fn now_micros(&self) -> i64 {
-        SystemClock.now_micros() + self.0.load(Ordering::Relaxed)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(SystemClock.now().as_microsecond() + self.0.load(Ordering::Relaxed))
     }
 }
 

@@ -157,7 +157,7 @@ impl ClockChecks {
         let started = self.clock.current().monotonic;
         let row = self.db.row(READ, args![]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("the database did not return its time"))?;
-        let system = self.clock.system.now_micros();
+        let system = self.clock.system.now().as_microsecond();
         let latency = self.clock.current().monotonic - started;
 
         // The database read its clock at some point during the query. SQLite has no clock of its own.

@@ -30,13 +30,8 @@ const JUMP_MAX: i64 = 5 * DAY;
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
-    /// Microseconds since 1970-01-01T00:00:00Z. For the IDs and traces of messages, and for what nodes send each other.
-    fn now_micros(&self) -> i64;
-
-    /// The same as a time, for everything else.
-    fn now(&self) -> Timestamp {
-        time(self.now_micros())
-    }
+    /// The current time in whole microseconds, so that it survives a round trip through the database.
+    fn now(&self) -> Timestamp;
 
     /// Microseconds on a clock that cannot be set, since an arbitrary start. A simulated clock returns `None`: it
     /// defines the time, and is never checked.
@@ -50,12 +45,9 @@ pub trait Clock: Send + Sync + 'static {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    fn now_micros(&self) -> i64 {
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .ok()
-            .and_then(|since| i64::try_from(since.as_micros()).ok())
-            .unwrap_or(0)
+    fn now(&self) -> Timestamp {
+        let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        time(i64::try_from(elapsed.as_micros()).unwrap_or(0))
     }
 
     fn monotonic_micros(&self) -> Option<i64> {
@@ -66,6 +58,7 @@ impl Clock for SystemClock {
 
 /// The time for microseconds since 1970, or the nearest one that exists.
 #[must_use]
+#[inline]
 pub fn time(micros: i64) -> Timestamp {
     Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }

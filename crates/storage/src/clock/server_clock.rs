@@ -53,7 +53,7 @@ impl ServerClock {
     /// Creates a clock that trusts `system` until the first check.
     #[must_use]
     pub fn new(system: Arc<dyn Clock>) -> Self {
-        let now = system.now_micros();
+        let now = system.now().as_microsecond();
         Self {
             assessment: ArcSwap::from_pointee(Assessment {
                 status: ClockStatus::Trusted,
@@ -67,16 +67,10 @@ impl ServerClock {
         }
     }
 
-    /// The current time, in microseconds since 1970.
-    #[must_use]
-    pub fn now_micros(&self) -> i64 {
-        self.current().now
-    }
-
     /// The current time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        time(self.now_micros())
+        time(self.current().now)
     }
 
     /// The cutoff for data older than `age`. It matches nothing while the clock is not trusted.
@@ -164,7 +158,7 @@ impl ServerClock {
     /// The last assessment, advanced to this instant.
     pub(super) fn current(&self) -> Assessment {
         let last = **self.assessment.load();
-        let system = self.system.now_micros();
+        let system = self.system.now().as_microsecond();
         let Some(monotonic) = self.system.monotonic_micros() else {
             return Assessment {
                 now: system,
@@ -200,8 +194,8 @@ impl ServerClock {
 }
 
 impl Clock for ServerClock {
-    fn now_micros(&self) -> i64 {
-        self.current().now
+    fn now(&self) -> Timestamp {
+        time(self.current().now)
     }
 }
 

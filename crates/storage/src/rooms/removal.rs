@@ -29,7 +29,7 @@ impl Rooms {
         const GROUPS: &str = "DELETE FROM room_groups WHERE room_id = ?";
         const OCCUPANTS: &str = "DELETE FROM room_occupants WHERE room_id = ?";
         let destroyed_at = match keeps_address {
-            true => self.clock.now_micros(),
+            true => self.clock.now().as_microsecond(),
             false => ADDRESS_IS_FREE,
         };
         let mut tx = self.db.begin().await?;

@@ -271,30 +271,15 @@ async fn old_entries_are_pruned_in_batches(g: Fixture) {
         audit.begin(&entry("old")).await.unwrap();
     }
     g.time.advance(SECOND);
-    let limit = g.storage.now_micros();
+    let limit = g.storage.now();
     let young = audit.begin(&entry("young")).await.unwrap();
     assert_eq!(
-        audit
-            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
-            .await
-            .unwrap(),
+        audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(),
         step,
         "one batch"
     );
-    assert_eq!(
-        audit
-            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
-            .await
-            .unwrap(),
-        3
-    );
-    assert_eq!(
-        audit
-            .delete_batch_before(Cutoff::for_test(storage::time(limit)))
-            .await
-            .unwrap(),
-        0
-    );
+    assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 3);
+    assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 0);
     let left = audit.list(&AuditFilter::default(), 10).await.unwrap();
     assert_eq!(left.iter().map(|entry| entry.id).collect::<Vec<_>>(), [young]);
 }

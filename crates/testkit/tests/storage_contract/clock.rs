@@ -22,8 +22,10 @@ struct Machine {
 }
 
 impl Clock for Machine {
-    fn now_micros(&self) -> i64 {
-        SystemClock.now_micros() + self.wall.load(Ordering::SeqCst) + self.uptime.load(Ordering::SeqCst)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(
+            SystemClock.now().as_microsecond() + self.wall.load(Ordering::SeqCst) + self.uptime.load(Ordering::SeqCst),
+        )
     }
 
     fn monotonic_micros(&self) -> Option<i64> {
@@ -155,7 +157,7 @@ impl Node {
     }
 
     fn is_dated_now(&self, id: LogId) -> bool {
-        (self.storage.clock().time_of(id).as_microsecond() - SystemClock.now_micros()).abs() < HOUR
+        (self.storage.clock().time_of(id).as_microsecond() - SystemClock.now().as_microsecond()).abs() < HOUR
     }
 }
 
@@ -298,7 +300,7 @@ async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
         let mut node = Node::new(kind).await;
         let peer = node.peer().await;
         node.storage.log().observe(LogId::first_at(storage::time(
-            SystemClock.now_micros() + 400 * DAY + HOUR / 2,
+            SystemClock.now().as_microsecond() + 400 * DAY + HOUR / 2,
         )));
         let poisoned = node.write().await;
         node.check().await;

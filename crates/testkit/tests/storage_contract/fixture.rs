@@ -43,8 +43,8 @@ impl Time {
 }
 
 impl Clock for Time {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::SeqCst)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 

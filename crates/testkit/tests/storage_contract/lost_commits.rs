@@ -80,8 +80,8 @@ async fn never_reuses_lost_ids(kind: Kind) {
 struct StoppedClock(i64);
 
 impl Clock for StoppedClock {
-    fn now_micros(&self) -> i64 {
-        self.0
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0)
     }
 }
 
@@ -91,7 +91,7 @@ async fn lost_stanza_ids_are_not_reused_when_the_clock_steps_back() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let mut server = Server::start(kind, Durability::Full).unwrap();
         let options = Options {
-            clock: Arc::new(StoppedClock(SystemClock.now_micros())),
+            clock: Arc::new(StoppedClock(SystemClock.now().as_microsecond())),
             ..Options::new(server.url())
         };
         stanza_ids_of_new_node(&options).await;

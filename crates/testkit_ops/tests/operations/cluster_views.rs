@@ -243,7 +243,7 @@ async fn metrics_history_covers_a_day_and_survives_a_restart() {
     let fixture = fixture(Kind::Sqlite).await;
     let history = History::new(fixture.storage.clone(), "one".into());
     let day = 24 * 3_600_000_000;
-    let (now, hour) = (fixture.storage.now_micros(), day / 24);
+    let (now, hour) = (fixture.storage.now().as_microsecond(), day / 24);
     let at = |at| NodeMetrics {
         at: ops::time(at),
         memory_bytes: 5,

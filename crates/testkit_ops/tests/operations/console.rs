@@ -27,8 +27,8 @@ use crate::{Fixture, administrator, local, password};
 pub(crate) struct ManualClock(AtomicI64);
 
 impl Clock for ManualClock {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::Relaxed))
     }
 }
 

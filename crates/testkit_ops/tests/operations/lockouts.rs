@@ -55,7 +55,7 @@ async fn blocked_addresses_are_listed_with_the_accounts_that_were_guessed_at() {
             jid: "a@one.example".into(),
             guesses: 3,
         }],
-        until: ops::time(fixture.storage.now_micros() + 3_600 * SECOND),
+        until: ops::time(fixture.storage.now().as_microsecond() + 3_600 * SECOND),
     };
     assert_eq!((listed.lockouts, listed.total), (vec![expected], 1));
 }

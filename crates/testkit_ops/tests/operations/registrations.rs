@@ -20,8 +20,8 @@ const DAY: i64 = 86_400_000_000;
 struct DaysAgo(AtomicI64);
 
 impl Clock for DaysAgo {
-    fn now_micros(&self) -> i64 {
-        SystemClock.now_micros() - self.0.load(Ordering::Relaxed) * DAY
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(SystemClock.now().as_microsecond() - self.0.load(Ordering::Relaxed) * DAY)
     }
 }
 

@@ -21,8 +21,8 @@ use crate::{
 };
 
 impl ConsoleFixture {
-    fn now(&self) -> i64 {
-        self.clock.now_micros()
+    fn now(&self) -> jiff::Timestamp {
+        self.clock.now()
     }
 
     /// Sets up a second factor. Returns the app and the recovery codes.

@@ -25,8 +25,8 @@ use crate::{administrator, fixture, local, password};
 struct ManualClock(AtomicI64);
 
 impl Clock for ManualClock {
-    fn now_micros(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(self.0.load(Ordering::Relaxed))
     }
 }
 
