@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use rpc::{Request, RpcError};
 use storage::{NewServer, NodeStatus, ServerState, StorageError};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::driver::{Driver, Parts};
@@ -132,6 +132,21 @@ impl Cluster {
         registry: storage::Cluster,
         services: ClusterServices,
     ) -> Result<Self, StartError> {
+        Self::start_on(None, options, settings, registry, services).await
+    }
+
+    /// Like [`start`](Self::start), but uses `runtime` if there is one. [`end`](Self::end) leaves that runtime running.
+    ///
+    /// # Errors
+    /// If the registry cannot be written, or the threads cannot be started.
+    #[crate::boxed]
+    pub async fn start_on(
+        runtime: Option<Handle>,
+        options: Options,
+        settings: watch::Receiver<Settings>,
+        registry: storage::Cluster,
+        services: ClusterServices,
+    ) -> Result<Self, StartError> {
         let member_status = if settings.borrow().is_enabled {
             MemberStatus::Joining
         } else {
@@ -152,12 +167,13 @@ impl Cluster {
         };
         let number = registry.register(&server).await?;
         let registered_for = registered_for(&registry, number).await?;
-        let mut threads = tokio::runtime::Builder::new_multi_thread();
-        let runtime = threads
-            .worker_threads(THREADS)
-            .thread_name("cluster")
-            .enable_all()
-            .build()?;
+        let (runtime, own_runtime) = match runtime {
+            Some(runtime) => (runtime, None),
+            None => {
+                let own = dedicated_runtime()?;
+                (own.handle().clone(), Some(own))
+            }
+        };
         let fence = Arc::new(Fence::new());
         if member_status == MemberStatus::Alone {
             fence.open();
@@ -201,7 +217,7 @@ impl Cluster {
             events,
             caches,
             endpoint,
-            runtime: Mutex::new(Some(runtime)),
+            runtime: Mutex::new(own_runtime),
         })
     }
 
@@ -288,6 +304,14 @@ impl Drop for Cluster {
             runtime.shutdown_background();
         }
     }
+}
+
+fn dedicated_runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(THREADS)
+        .thread_name("cluster")
+        .enable_all()
+        .build()
 }
 
 async fn registered_for(registry: &storage::Cluster, number: u64) -> Result<Duration, StorageError> {
