@@ -9,7 +9,7 @@
 //! | values for `/metrics` | `server/metrics_page` |
 //! | limits of all crates | `limit_list` |
 //! | the list of system properties, and their changes | `properties` |
-//! | connection between cluster and router | `cluster/` |
+//! | administrative requests between nodes | `cluster/` |
 //! | uploaded files and invitations | `links` |
 //! | the file for providers.xmpp.net | `provider_file` |
 //! | chat rooms, for administrators | `rooms` |

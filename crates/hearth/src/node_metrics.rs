@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use assembly::ClusterHost;
 use cluster::{NodeId, link::PeerStats};
 use jiff::Timestamp;
 use nix::sys::{
@@ -22,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use transport::ConnectionLimiter;
 
 use crate::{
-    cluster::ClusterHost,
     process,
     waits::{WaitTotals, Waits},
 };

@@ -50,6 +50,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),
+    ("assembly", Layer(6)),
     ("certificates", Layer(6)),
     ("import", Layer(6)),
     ("backup", Layer(7)),

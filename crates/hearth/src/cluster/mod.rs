@@ -1,36 +1,25 @@
-//! Connects the cluster to the router.
+//! Administrative and BOSH requests between nodes. The crate `assembly` connects the cluster to the router.
 //!
 //! | to find | look in |
 //! |---|---|
-//! | requests from the router to other nodes | `peers` |
-//! | events from the cluster to the router | `host` |
 //! | requests for BOSH sessions of other nodes | `bosh` |
-//! | format of a session in the session directory | `entry` |
 //! | cluster operations for administrators, on this and other nodes | `operations`, `requests`, `drain` |
-//! | failed logins, shared by all nodes | `failed_logins` |
-//! | logins while the database is away | `outage_logins` |
 //! | start options of the cluster | `options` |
 
 mod bosh;
 mod drain;
-mod entry;
-mod failed_logins;
-mod host;
 mod operations;
 mod options;
-pub(crate) mod outage_logins;
-mod peers;
 mod requests;
 
 pub(crate) use bosh::BoshForwarding;
-pub(crate) use failed_logins::FailedLogins;
-pub(crate) use host::{ClusterHost, set_standalone};
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
 pub(crate) use requests::{register_backups, register_jobs};
 
 use std::sync::Arc;
 
+use assembly::ClusterHost;
 use cluster::{ClusterServices, ClusteredCache};
 use router::Router;
 

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use assembly::{ClusterHost, FailedLogins, ForgetFailures};
 use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
@@ -18,8 +19,6 @@ use text::{Text, Translatable};
 
 use super::{
     drain::Drain,
-    failed_logins::{FailedLogins, ForgetFailures},
-    host::ClusterHost,
     requests::{
         Announce, AskBackupPart, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect,
         SwitchLevel, cache_infos,
@@ -41,16 +40,6 @@ pub(crate) struct LocalCluster {
     pub(crate) caches: ClusteredCache,
     pub(crate) failed_logins: FailedLogins,
     pub(crate) waits: Arc<Waits>,
-}
-
-impl LocalCluster {
-    /// Number of sessions on a node.
-    fn sessions(&self, node: NodeId) -> u64 {
-        let membership = self.host.membership();
-        membership.map_or(0, |membership| {
-            membership.with_state(|machine| self.host.sessions.count(machine, node))
-        })
-    }
 }
 
 impl LocalCluster {
@@ -79,7 +68,7 @@ impl ClusterLive for LocalCluster {
         let here = self.cluster.status();
         let members = here.members.iter().map(|member| ClusterMember {
             node: member.node.0,
-            sessions: self.sessions(member.node),
+            sessions: self.host.sessions(member.node),
             joined_at: Some(member.joined_at),
             is_voter: member.is_voter,
         });

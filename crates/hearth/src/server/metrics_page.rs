@@ -4,6 +4,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use assembly::ClusterHost;
 use backup::{BackupSettings, LastBackup};
 use cluster::{Cluster, ClusteredCache};
 use diagnostics::HealthMonitor;
@@ -18,10 +19,7 @@ use transport::Certificates;
 use web::Readiness;
 
 use super::services::Startup;
-use crate::{
-    cluster::ClusterHost,
-    node_metrics::{NodeMetrics, cpu_micros},
-};
+use crate::node_metrics::{NodeMetrics, cpu_micros};
 
 const DAY: Duration = Duration::from_secs(86_400);
 

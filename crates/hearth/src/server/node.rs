@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ::cluster::Cluster;
+use assembly::ClusterHost;
 use config::Config;
 use diagnostics::HealthMonitor;
 use logs::Logs;
@@ -13,7 +14,7 @@ use transport::ConnectionLimiter;
 
 use super::{store::Store, xmpp::Xmpp};
 use crate::{
-    cluster::{self, BoshForwarding, ClusterHost},
+    cluster::{self, BoshForwarding},
     node_metrics::NodeMetrics,
     waits::Waits,
 };
@@ -65,14 +66,14 @@ impl Node {
         cluster::register_jobs(&services.rpc, jobs.clone());
         cluster::register_backups(&services.rpc, store.storage.clone());
         let bosh = BoshForwarding::register(&services.rpc, &xmpp.bosh);
-        cluster::outage_logins::register(&services.rpc, store.storage.accounts());
+        assembly::outage_logins::register(&services.rpc, store.storage.accounts());
         let registry = store.storage.cluster().clone();
         let cluster = Arc::new(Cluster::start(options, current_settings, registry, services).await?);
         store.key.join(&cluster);
         bosh.join(&cluster);
-        cluster::outage_logins::join(&cluster, store.storage.accounts());
+        assembly::outage_logins::join(&cluster, store.storage.accounts());
         store.storage.log().set_node(cluster.status().node.0);
-        cluster::set_standalone(&xmpp.router, cluster.fence()).await;
+        assembly::set_standalone(&xmpp.router, cluster.fence()).await;
         Ok(Self {
             cluster,
             host,

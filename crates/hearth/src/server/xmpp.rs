@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ::cluster::ClusteredCache;
 use antispam::Antispam;
 use anyhow::Context;
+use assembly::FailedLogins;
 use auth::{Authenticator, PepperReply, TokenPepper};
 use certificates::{Authorities, CertificateManager};
 use config::Configuration;
@@ -16,7 +17,7 @@ use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, 
 use web::Bosh;
 
 use super::store::Store;
-use crate::{cluster::FailedLogins, statistics::MessageCounts, wiring};
+use crate::{statistics::MessageCounts, wiring};
 
 /// Application protocol of streams between servers with direct TLS (XEP-0368 §2.2).
 const SERVER_ALPN: &[u8] = b"xmpp-server";

@@ -31,14 +31,14 @@ struct SharedCounter {
 
 /// Removes failed logins: those that all servers share, and those that each server keeps in its own memory.
 #[derive(Clone)]
-pub(crate) struct FailedLogins {
+pub struct FailedLogins {
     shared: FailureCache,
     authenticator: Authenticator,
 }
 
 /// Forgets the failed logins that a node itself has counted: from one address, or all.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ForgetFailures(pub(super) Option<IpAddr>);
+pub struct ForgetFailures(pub Option<IpAddr>);
 
 rpc::requests! {
     "hearth.forget-failures": ForgetFailures => ();
@@ -46,7 +46,7 @@ rpc::requests! {
 
 impl FailedLogins {
     /// From now on, counts failed logins in the clustered cache.
-    pub(crate) fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
+    pub fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
         let shared: FailureCache = caches.entries(definition());
         let (logins, receiver) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(write_batches(shared.clone(), receiver));
@@ -61,7 +61,7 @@ impl FailedLogins {
     }
 
     /// Registers the handler that forgets the failures in this server's memory.
-    pub(crate) fn register(&self, handlers: &Handlers) {
+    pub fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
         handlers.register(move |_, ForgetFailures(address)| {
             authenticator.forget_failures(address);
@@ -70,7 +70,7 @@ impl FailedLogins {
     }
 
     /// Removes the shared failures from an address.
-    pub(super) async fn remove_shared(&self, address: IpAddr) -> Result<(), ProposeError> {
+    pub async fn remove_shared(&self, address: IpAddr) -> Result<(), ProposeError> {
         for kind in LoginKind::ALL {
             self.shared.remove(&LoginSource::new(kind, address)).await?;
         }

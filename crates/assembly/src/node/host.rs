@@ -25,11 +25,11 @@ use super::{
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Implements [`ClusterHandler`] for this server.
-pub(crate) struct ClusterHost {
+pub struct ClusterHost {
     router: Arc<Router>,
     settings: watch::Receiver<cluster::Settings>,
     runtime: Handle,
-    pub(super) sessions: Arc<Directory<EntryValue>>,
+    sessions: Arc<Directory<EntryValue>>,
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     current: ArcSwapOption<Membership>,
     writers: Arc<Claims<String>>,
@@ -46,7 +46,7 @@ enum NodeLossEvent {
 
 impl ClusterHost {
     /// Creates the handler. Must be called within the tokio runtime.
-    pub(crate) fn new(
+    pub fn new(
         router: &Arc<Router>,
         caches: &cluster::ClusteredCache,
         settings: watch::Receiver<cluster::Settings>,
@@ -72,8 +72,15 @@ impl ClusterHost {
     }
 
     /// Membership of this node; `None` while it is in no cluster.
-    pub(crate) fn membership(&self) -> Option<Arc<Membership>> {
+    pub fn membership(&self) -> Option<Arc<Membership>> {
         self.current.load_full()
+    }
+
+    /// Number of a node's sessions in the session directory.
+    pub fn sessions(&self, node: NodeId) -> u64 {
+        self.membership().map_or(0, |membership| {
+            membership.with_state(|machine| self.sessions.count(machine, node))
+        })
     }
 
     fn to_peers(&self, membership: &Arc<Membership>) -> ClusterPeers {
@@ -239,7 +246,7 @@ impl ClusterHandler for ClusterHost {
 }
 
 /// Switches the router to standalone mode. It is active while the fence is open.
-pub(crate) async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
+pub async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
     let gate = FenceGate(Arc::clone(fence));
     router.leave(Arc::new(Standalone::behind(Arc::new(gate)))).await;
 }
