@@ -1,4 +1,4 @@
-//! The `hearth` program: command line, configuration, and the wiring of all crates.
+//! The `hearth` program: command line, configuration, and administration around the server of the crate `assembly`.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -29,7 +29,6 @@ mod lifecycle;
 mod limit_list;
 mod links;
 mod listeners;
-mod lost_commits;
 mod maintenance;
 mod node_metrics;
 mod process;
@@ -49,6 +48,7 @@ mod wiring;
 use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Context;
+use assembly::Platform;
 use cli::Failure;
 use commands::{Command, Invocation, RunOptions};
 use config::DataDir;
@@ -124,7 +124,7 @@ async fn serve(
         () = diagnostics::wait_for_database(&database) => {}
         () = signals.stop() => return Ok(ServerExit::Stopped),
     }
-    let mut server = Server::start(configuration, sources, logs, metrics).await?;
+    let mut server = Server::start(&Platform::system(), configuration, sources, logs, metrics).await?;
     if server.wait_until_active(&mut signals).await {
         server.announce_ready(options).await?;
         server.run_until_stopped(&mut signals).await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -16,24 +15,12 @@ use crate::{
 
 /// Delay of a requested restart, so that the browser can still load the page that announces it.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
-/// Timeout for closing all client streams, from the first signal.
-const STREAMS_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for handing the chat rooms over to other servers, after the streams are closed.
-const ROOMS_TIMEOUT: Duration = Duration::from_secs(4);
-/// Timeout for sending what waits for other servers and components, after the rooms are handed over.
-const REMOTE_SERVERS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for leaving the cluster, after the connections with other servers are closed.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(6);
-/// Timeout for the remaining HTTP and control requests, after leaving the cluster.
-const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for writing all messages to disk, as the last step.
-const STORAGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Server {
     /// Waits until this server may serve clients: a server in a cluster has to join it first. Returns `false` if it was
     /// told to stop before.
     pub(crate) async fn wait_until_active(&self, signals: &mut Signals) -> bool {
-        let fence = self.cluster.fence();
+        let fence = self.node.cluster.fence();
         if !fence.is_open() {
             tracing::info!("looking for the cluster");
         }
@@ -108,31 +95,11 @@ impl Server {
             None => systemd::stopping(),
         }
         self.readiness.set_not_ready("server", "it is stopping");
-        self.rooms.begin_drain();
-        tokio::select! {
-            () = self.clients.stop(STREAMS_TIMEOUT) => {}
-            () = signals.stop() => tracing::warn!("second stop signal: closing the remaining streams at once"),
-        }
-        self.rooms.stop(&self.router.context());
-        if timeout(ROOMS_TIMEOUT, self.rooms.stopped(&self.router)).await.is_err() {
-            tracing::warn!("some chat rooms were not handed over in time; other servers take them over");
-        }
-        tokio::join!(
-            self.remote_servers.stop(REMOTE_SERVERS_TIMEOUT),
-            self.components.stop(REMOTE_SERVERS_TIMEOUT)
-        );
-        self.cluster.stop(CLUSTER_TIMEOUT).await;
-        self.stop.cancel();
-        self.tasks.close();
-        if timeout(TASKS_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("some HTTP or control requests were aborted");
-        }
-        let flushed = timeout(STORAGE_TIMEOUT, self.storage.close()).await;
-        self.cluster.end().await;
-        let flushed = flushed.context("timeout while writing the last messages to the database")?;
-        flushed.context(
-            "could not write the last messages to the database; they were not acknowledged to their senders",
-        )?;
+        let second_signal = async {
+            signals.stop().await;
+            tracing::warn!("second stop signal: closing the remaining streams at once");
+        };
+        self.node.stop(second_signal).await?;
         tracing::info!("stopped");
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Tasks that keep `/readyz` up to date, and that write traces.
+//! Tasks that keep `/readyz` up to date.
 
 use std::{sync::Arc, time::Duration};
 
@@ -45,14 +45,6 @@ pub(crate) async fn check_database(
             Some(reason) => readiness.set_not_ready("database", reason),
         }
         metrics.upkeep();
-    }
-}
-
-/// Writes the traces of messages.
-pub(crate) async fn write_traces(router: Arc<router::Router>, stop: CancellationToken) {
-    stop.run_until_cancelled(router.tracer().write_traces()).await;
-    if let Err(error) = router.tracer().end_traces().await {
-        tracing::warn!(%error, "could not write the last traces of messages");
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use auth::{Authenticator, SystemRandom, TokenPepper, admission::AllowedNetworks};
+use assembly::Platform;
+use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
 use config::{Config, Configuration, mask_url};
@@ -26,20 +27,14 @@ use storage::{Host, Storage, StorageError};
 
 use crate::links::Links;
 
-/// The authenticator, with the checked clock and the system's random source. Without a pepper, there are no login tokens.
+/// The authenticator, which follows the properties. Without a pepper, there are no login tokens.
 pub(crate) async fn authenticator(
+    platform: &Platform,
     storage: &Storage,
     settings: &Current,
     token_pepper: Option<Arc<dyn TokenPepper>>,
 ) -> Result<Authenticator, StorageError> {
-    let authenticator = Authenticator::new(
-        storage.clone(),
-        settings.read(),
-        token_pepper,
-        storage.clock().clone(),
-        Arc::new(SystemRandom),
-    )
-    .await?;
+    let authenticator = platform.authenticator(storage, settings.read(), token_pepper).await?;
     let configured = authenticator.clone();
     settings.apply(move |values| {
         configured.set_settings(values.read());

@@ -113,7 +113,12 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
 ];
 
 /// Dependencies that a crate must not have, not even indirectly.
-const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[("protocol", &["tokio", "mio", "socket2", "rustls"])];
+const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[
+    ("protocol", &["tokio", "mio", "socket2", "rustls"]),
+    // The tests of most crates wait for these to compile.
+    ("assembly", &["ops"]),
+    ("testkit", &["ops"]),
+];
 
 /// Crates that may use no other crate of the workspace than these.
 const ONLY: &[(&str, &[&str])] = &[

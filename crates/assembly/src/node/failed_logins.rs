@@ -46,7 +46,7 @@ rpc::requests! {
 
 impl FailedLogins {
     /// From now on, counts failed logins in the clustered cache.
-    pub fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
+    pub(super) fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
         let shared: FailureCache = caches.entries(definition());
         let (logins, receiver) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(write_batches(shared.clone(), receiver));
@@ -61,7 +61,7 @@ impl FailedLogins {
     }
 
     /// Registers the handler that forgets the failures in this server's memory.
-    pub fn register(&self, handlers: &Handlers) {
+    pub(super) fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
         handlers.register(move |_, ForgetFailures(address)| {
             authenticator.forget_failures(address);

@@ -46,7 +46,7 @@ enum NodeLossEvent {
 
 impl ClusterHost {
     /// Creates the handler. Must be called within the tokio runtime.
-    pub fn new(
+    pub(super) fn new(
         router: &Arc<Router>,
         caches: &cluster::ClusteredCache,
         settings: watch::Receiver<cluster::Settings>,
@@ -246,7 +246,7 @@ impl ClusterHandler for ClusterHost {
 }
 
 /// Switches the router to standalone mode. It is active while the fence is open.
-pub async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
+pub(super) async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
     let gate = FenceGate(Arc::clone(fence));
     router.leave(Arc::new(Standalone::behind(Arc::new(gate)))).await;
 }

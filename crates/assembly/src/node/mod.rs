@@ -1,10 +1,175 @@
-//! Connects the cluster to the router.
+//! A server as a cluster node. With clustering off, it is a node that stands alone.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | requests from the router to other nodes | `peers` |
+//! | events from the cluster to the router | `host` |
+//! | format of a session in the session directory | `entry` |
+//! | failed logins, shared by all nodes | `failed_logins` |
+//! | database outages and failovers | `outage_logins`, `lost_commits` |
+//! | shutdown order | `shutdown` |
 
 mod entry;
 mod failed_logins;
 mod host;
-pub mod outage_logins;
+mod lost_commits;
+mod outage_logins;
 mod peers;
+mod shutdown;
 
+use std::sync::Arc;
+
+use antispam::Antispam;
+use c2s::Begin;
+use cluster::{Cluster, ClusterServices, Options, Settings, StartError};
+use push::Devices;
+use router::{Resync, Router};
+use setting::Current;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use transport::Listener;
+
+use crate::{Background, Platform, Server};
 pub use failed_logins::{FailedLogins, ForgetFailures};
-pub use host::{ClusterHost, set_standalone};
+pub use host::ClusterHost;
+
+/// A server with a running cluster engine. It accepts connections only once its fence has opened.
+pub struct Node {
+    server: Server,
+    /// The cluster engine.
+    pub cluster: Arc<Cluster>,
+    /// Tasks that end with [`Node::stop`].
+    pub background: Background,
+}
+
+/// A node that other nodes cannot reach yet, so that no request arrives before its handler.
+pub struct PendingNode {
+    server: Server,
+    settings: watch::Receiver<Settings>,
+    /// Passes cluster events to the router.
+    pub host: Arc<ClusterHost>,
+    /// The cluster-wide lockout counters.
+    pub failed_logins: FailedLogins,
+    /// Handlers for requests of other nodes.
+    pub rpc: rpc::Handlers,
+}
+
+impl PendingNode {
+    /// Prepares a node that joins or leaves the cluster as `properties` say. Needs a tokio runtime.
+    #[must_use]
+    pub fn new(server: &Server, properties: &Current) -> Self {
+        let (sender, settings) = watch::channel(properties.read::<Settings>());
+        properties.apply(move |values| {
+            sender.send_if_modified(|settings| std::mem::replace(settings, values.read()) != *settings);
+        });
+
+        let rpc = server.router.services().rpc().child();
+        let failed_logins = FailedLogins::share(&server.cache, &server.authenticator);
+        failed_logins.register(&rpc);
+        outage_logins::register(&rpc, server.router.storage().accounts());
+        Self {
+            server: server.clone(),
+            host: ClusterHost::new(&server.router, &server.cache, settings.clone()),
+            settings,
+            failed_logins,
+            rpc,
+        }
+    }
+
+    /// Starts the cluster engine. The router is standalone until the node has joined.
+    ///
+    /// # Errors
+    /// See [`Cluster::start`].
+    pub async fn start(self, platform: &Platform, options: Options) -> Result<Node, StartError> {
+        let server = self.server;
+        let storage = server.router.storage();
+        Devices::of(&server.router).records.set_server_key(&options.server_key);
+
+        let services = ClusterServices {
+            handler: self.host,
+            caches: server.cache.clone(),
+            rpc: self.rpc,
+        };
+        let runtime = platform.cluster_runtime.clone();
+        let registry = storage.cluster().clone();
+        let cluster = Arc::new(Cluster::start_on(runtime, options, self.settings, registry, services).await?);
+
+        outage_logins::join(&cluster, storage.accounts());
+        storage.log().set_node(cluster.status().node.0);
+        host::set_standalone(&server.router, cluster.fence()).await;
+        Ok(Node {
+            server,
+            cluster,
+            background: Background::default(),
+        })
+    }
+}
+
+impl Node {
+    /// Accepts clients.
+    pub fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
+        for (begin, listeners) in [(Begin::StartTls, starttls), (Begin::DirectTls, direct_tls)] {
+            for listener in listeners {
+                let clients = Arc::clone(self.server.clients());
+                self.spawn_when_active(async move { clients.serve(listener, begin).await });
+            }
+        }
+    }
+
+    /// Accepts the servers of other domains.
+    pub fn serve_remote_servers(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
+        for (is_direct_tls, listeners) in [(false, starttls), (true, direct_tls)] {
+            for listener in listeners {
+                let servers = Arc::clone(self.server.remote_servers());
+                self.spawn_when_active(async move { servers.serve(listener, is_direct_tls).await });
+            }
+        }
+    }
+
+    /// Accepts external components.
+    pub fn serve_components(&self, listeners: Vec<Listener>) {
+        for listener in listeners {
+            let components = Arc::clone(self.server.components());
+            self.spawn_when_active(async move { components.serve(listener).await });
+        }
+    }
+
+    /// Runs a task once the fence has opened, unless the node stops first. The task must end by itself on shutdown.
+    pub fn spawn_when_active(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let fence = Arc::clone(self.cluster.fence());
+        self.background.spawn(|stop| async move {
+            if stop.run_until_cancelled(fence.opened()).await.is_some() {
+                task.await;
+            }
+        });
+    }
+
+    /// Starts the tasks that keep the router in sync with the database. Call it once, after registering all services.
+    pub fn spawn_routing_tasks(&self) {
+        let background = &self.background;
+        let router = &self.server.router;
+        background.spawn_until_stopped(Arc::clone(router).follow_sharing());
+        background.spawn_until_stopped(Resync::follow(router.context()));
+        background.spawn_until_stopped(adopt_sessions(Arc::clone(router)));
+        background.spawn_until_stopped(follow_blocklist(Arc::clone(router)));
+        background.spawn(|stop| write_traces(Arc::clone(router), stop));
+        if router.storage().kind().is_shared() {
+            background.spawn_until_stopped(lost_commits::follow(Arc::clone(router)));
+        }
+    }
+}
+
+async fn adopt_sessions(router: Arc<Router>) {
+    Devices::of(&router).hibernator.adopt_sessions(&router).await;
+}
+
+async fn follow_blocklist(router: Arc<Router>) {
+    Antispam::of(&router).blocklist.follow(&router).await;
+}
+
+async fn write_traces(router: Arc<Router>, stop: CancellationToken) {
+    stop.run_until_cancelled(router.tracer().write_traces()).await;
+    if let Err(error) = router.tracer().end_traces().await {
+        tracing::warn!(target: "hearth", %error, "could not write the last traces of messages");
+    }
+}

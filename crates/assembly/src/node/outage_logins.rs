@@ -18,7 +18,7 @@ rpc::requests! {
 }
 
 /// Lets this node answer the others.
-pub fn register(handlers: &Handlers, accounts: &Accounts) {
+pub(super) fn register(handlers: &Handlers, accounts: &Accounts) {
     let accounts = accounts.clone();
     handlers.register(move |_, FindLogin(query)| {
         let accounts = accounts.clone();
@@ -27,7 +27,7 @@ pub fn register(handlers: &Handlers, accounts: &Accounts) {
 }
 
 /// Lets this node ask the others.
-pub fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
+pub(super) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
     let cluster = Arc::downgrade(cluster);
     accounts.connect_nodes(Box::new(move |query| {
         let cluster = cluster.upgrade();

@@ -19,8 +19,7 @@ pub(crate) use requests::{register_backups, register_jobs};
 
 use std::sync::Arc;
 
-use assembly::ClusterHost;
-use cluster::{ClusterServices, ClusteredCache};
+use cluster::ClusteredCache;
 use router::Router;
 
 use crate::node_metrics::NodeMetrics;
@@ -28,24 +27,18 @@ use certificates::CertificateManager;
 use logs::Logs;
 use sealing::KeyFile;
 
-/// Services of this server for the cluster. Must be called within the tokio runtime.
-pub(crate) fn services(
-    host: &Arc<ClusterHost>,
+/// Registers the handlers for administrative requests.
+pub(crate) fn register(
+    handlers: &rpc::Handlers,
     router: &Arc<Router>,
     caches: &ClusteredCache,
     node_metrics: &Arc<NodeMetrics>,
     logs: &Arc<Logs>,
     certificates: &CertificateManager,
     key: &KeyFile,
-) -> ClusterServices {
-    let handlers = router.services().rpc().child();
-    drain::register(&handlers);
-    requests::register(&handlers, router, caches, node_metrics, logs);
-    requests::register_certificates(&handlers, certificates);
-    key.register(&handlers);
-    ClusterServices {
-        handler: Arc::clone(host) as _,
-        caches: caches.clone(),
-        rpc: handlers,
-    }
+) {
+    drain::register(handlers);
+    requests::register(handlers, router, caches, node_metrics, logs);
+    requests::register_certificates(handlers, certificates);
+    key.register(handlers);
 }

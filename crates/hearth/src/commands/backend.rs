@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use api::LocalApi;
+use assembly::Platform;
 use backup::LocalFiles;
 use certificates::CertificateManager;
 use cli::Connection;
@@ -105,7 +106,7 @@ impl Backend {
             encrypted: &config.http.tls_listen,
         };
         let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
-        let authenticator = wiring::authenticator(&storage, &settings, None).await?;
+        let authenticator = wiring::authenticator(&Platform::system(), &storage, &settings, None).await?;
         let sources = wiring::sources(config, &storage, &sealing, &authenticator, &certificates, &settings);
         let integrations =
             wiring::integrations(config, &storage, &sealing, &authenticator, &certificates, &settings).await?;

@@ -5,7 +5,7 @@
 //! | data directory | `DataDir` in the crate `config` |
 //! | listeners | [`crate::listeners`] |
 //! | database, settings | `store` |
-//! | TLS, logins, features, router, streams of clients, of other servers and of components | `xmpp` |
+//! | TLS, logins and integrations, from which the crate `assembly` builds the XMPP server | `xmpp` |
 //! | cluster membership | `node` |
 //! | everything that serves or maintains, each in its own task | `services`, `web_clients`, `metrics_page` |
 
@@ -18,18 +18,16 @@ mod xmpp;
 
 use std::sync::Arc;
 
-use ::cluster::Cluster;
 use anyhow::Context;
+use assembly::Platform;
 use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
 use features::UploadService;
 use logins::Setup;
 use logs::Logs;
 use monitoring::Exporter;
 use ops::chat_page::ChatPage;
-use router::Router;
 use storage::Storage;
 use tokio::sync::Notify;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, ConnectionLimits};
 use web::Readiness;
 
@@ -42,28 +40,20 @@ use crate::{
     reload::Reload,
 };
 use node::Node;
-use services::{Background, Startup};
+use services::Startup;
 use store::Store;
 use xmpp::Xmpp;
 
 /// A started server. `lifecycle` has its later states.
 pub(crate) struct Server {
     pub(crate) addresses: Addresses,
-    pub(crate) clients: Arc<c2s::Server>,
-    pub(crate) remote_servers: Arc<s2s::Server>,
-    pub(crate) components: Arc<component::Server>,
-    pub(crate) rooms: muc::Rooms,
-    pub(crate) router: Arc<Router>,
-    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) node: assembly::Node,
     pub(crate) storage: Storage,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) setup: Setup,
     pub(crate) chat_page: ChatPage,
     pub(crate) reload: Reload,
     pub(crate) restart: Restart,
-    /// Stops all background tasks, including those for HTTP and the control socket.
-    pub(crate) stop: CancellationToken,
-    pub(crate) tasks: TaskTracker,
     /// Keeps the data directory locked.
     pub(crate) _lock: DataDirLock,
 }
@@ -71,6 +61,7 @@ pub(crate) struct Server {
 impl Server {
     /// Starts all parts of the server. Every address is bound before anything is served.
     pub(crate) async fn start(
+        platform: &Platform,
         configuration: Configuration,
         sources: Sources,
         logs: Arc<Logs>,
@@ -92,7 +83,7 @@ impl Server {
         // an empty database, and later commands would use it.
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let mut listeners = Listeners::bind(config, &limiter)?;
-        let store = Store::open(&configuration, data_dir).await?;
+        let store = Store::open(platform, &configuration, data_dir).await?;
         let configured = Arc::clone(&limiter);
         store
             .settings
@@ -100,9 +91,9 @@ impl Server {
         listeners
             .configure(&store.settings.read())
             .context("the listeners cannot be configured")?;
-        let xmpp = Xmpp::build(&configuration, &store, &limiter).await?;
+        let xmpp = Xmpp::build(platform, &configuration, &store, &limiter).await?;
         let addresses = listeners.addresses.clone();
-        let node = Node::start(config, &store, &xmpp, &limiter, &logs).await?;
+        let node = Node::start(platform, config, &store, &xmpp, &limiter, &logs).await?;
 
         let web_addresses = WebAddresses {
             plain: &addresses.http,
@@ -118,11 +109,11 @@ impl Server {
             &store.settings,
         );
 
-        let background = Background::default();
+        let background = node.core.background.clone();
         // `/readyz` is served before the tasks that keep it up to date have run.
         let readiness = Arc::<Readiness>::default();
         readiness.set_not_ready("server", "it is starting");
-        maintenance::report_membership(&readiness, node.cluster.status().member_status);
+        maintenance::report_membership(&readiness, node.core.cluster.status().member_status);
         let startup = Startup {
             configuration: &configuration,
             store: &store,
@@ -146,9 +137,9 @@ impl Server {
         startup.serve_at_hosts(UploadService::PREFIX, UploadService::new(links.files.clone()));
         startup.watch_settings(&pins_changed);
         // Clients come last: those that connect at once must find all services.
-        startup.serve_clients(listeners.c2s, listeners.c2s_tls);
-        startup.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
-        startup.serve_components(listeners.components);
+        node.core.serve_clients(listeners.c2s, listeners.c2s_tls);
+        node.core.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
+        node.core.serve_components(listeners.components);
         startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
         startup.maintain(&services, limiter, metrics, &logs);
         readiness.set_ready("server");
@@ -168,20 +159,13 @@ impl Server {
         };
         Ok(Self {
             addresses,
-            clients: xmpp.clients,
-            remote_servers: xmpp.remote_servers,
-            components: xmpp.components,
-            rooms: xmpp.rooms,
-            router: xmpp.router,
-            cluster: node.cluster,
+            node: node.core,
             storage: store.storage,
             readiness,
             setup: console.setup,
             chat_page: services.chat_page.clone(),
             reload,
             restart: console.restart,
-            stop: background.stop,
-            tasks: background.tasks,
             _lock: lock,
         })
     }

@@ -3,10 +3,9 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
-use antispam::Antispam;
 use arc_swap::ArcSwap;
+use assembly::Background;
 use backup::{BackupJob, BackupSettings, Keeper, LastBackup, LocalFiles};
-use c2s::Begin;
 use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
 use config::{Configuration, DataDir};
 use diagnostics::{StoredState, self_test::SelfTester};
@@ -15,11 +14,9 @@ use logs::Logs;
 use monitoring::Exporter;
 use ops::{Services, sessions::LocalSessions};
 use proxy65::Proxy;
-use push::Devices;
 use rustls::ServerConfig;
 use sealing::{KeyStatus, KeyWatch};
 use tokio::{net::TcpListener, sync::Notify};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, Listener};
 use web::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
 
@@ -39,13 +36,6 @@ use crate::{
     statistics::Statistics,
     systemd, wiring,
 };
-
-/// Background tasks, and the token that stops them.
-#[derive(Clone, Default)]
-pub(super) struct Background {
-    pub(super) stop: CancellationToken,
-    pub(super) tasks: TaskTracker,
-}
 
 /// The parts built so far, from which the services are started.
 pub(super) struct Startup<'a> {
@@ -70,68 +60,7 @@ pub(super) struct Console {
     pub(super) control_api: api::LocalApi,
 }
 
-impl Background {
-    /// Starts a task that finishes its work when the token is cancelled.
-    pub(super) fn spawn<F>(&self, task: impl FnOnce(CancellationToken) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.tasks.spawn(task(self.stop.clone()));
-    }
-
-    /// Starts a task that is dropped when the token is cancelled.
-    fn spawn_until_stopped<F>(&self, task: F)
-    where
-        F: Future + Send + 'static,
-        F::Output: Send + 'static,
-    {
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
-    }
-}
-
 impl Startup<'_> {
-    /// Accepts clients as soon as this server is active, which in a cluster means that it has joined.
-    pub(super) fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
-        for (begin, listeners) in [(Begin::StartTls, starttls), (Begin::DirectTls, direct_tls)] {
-            for listener in listeners {
-                let (clients, fence) = (Arc::clone(&self.xmpp.clients), Arc::clone(self.node.cluster.fence()));
-                self.background.spawn(|stop| async move {
-                    if stop.run_until_cancelled(fence.opened()).await.is_some() {
-                        clients.serve(listener, begin).await;
-                    }
-                });
-            }
-        }
-    }
-
-    /// Accepts other servers as soon as this one is active.
-    pub(super) fn serve_remote_servers(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
-        for (is_direct_tls, listeners) in [(false, starttls), (true, direct_tls)] {
-            for listener in listeners {
-                let servers = Arc::clone(&self.xmpp.remote_servers);
-                let fence = Arc::clone(self.node.cluster.fence());
-                self.background.spawn(|stop| async move {
-                    if stop.run_until_cancelled(fence.opened()).await.is_some() {
-                        servers.serve(listener, is_direct_tls).await;
-                    }
-                });
-            }
-        }
-    }
-
-    /// Accepts components as soon as this server is active.
-    pub(super) fn serve_components(&self, listeners: Vec<Listener>) {
-        for listener in listeners {
-            let components = Arc::clone(&self.xmpp.components);
-            let fence = Arc::clone(self.node.cluster.fence());
-            self.background.spawn(|stop| async move {
-                if stop.run_until_cancelled(fence.opened()).await.is_some() {
-                    components.serve(listener).await;
-                }
-            });
-        }
-    }
-
     /// Serves the proxy for files between clients, if it has an address.
     pub(super) fn serve_file_proxy(&self, listeners: Vec<Listener>) {
         let Some(first) = listeners.first() else { return };
@@ -145,12 +74,10 @@ impl Startup<'_> {
             .settings
             .apply(move |values| configured.configure(values.read()));
         for listener in listeners {
-            let (proxy, fence) = (Arc::clone(&proxy), Arc::clone(self.node.cluster.fence()));
-            self.background.spawn(|stop| async move {
-                if stop.run_until_cancelled(fence.opened()).await.is_some() {
-                    proxy.serve(listener).await;
-                }
-            });
+            let proxy = Arc::clone(&proxy);
+            self.node
+                .core
+                .spawn_when_active(async move { proxy.serve(listener).await });
         }
         self.serve_at_hosts(Proxy::PREFIX, proxy);
     }
@@ -161,24 +88,24 @@ impl Startup<'_> {
         wiring::services(wiring::ServiceParts {
             storage: &store.storage,
             properties: &store.properties,
-            authenticator: &xmpp.authenticator,
+            authenticator: &xmpp.server.authenticator,
             sources: &xmpp.sources,
             integrations: &xmpp.integrations,
-            router: Some(Arc::clone(&xmpp.router)),
-            live: Arc::new(LocalSessions(Arc::clone(&xmpp.router))),
+            router: Some(Arc::clone(&xmpp.server.router)),
+            live: Arc::new(LocalSessions(Arc::clone(&xmpp.server.router))),
             cluster: Arc::new(LocalCluster {
-                cluster: Arc::clone(&node.cluster),
+                cluster: Arc::clone(&node.core.cluster),
                 host: Arc::clone(&node.host),
-                caches: xmpp.caches.clone(),
-                failed_logins: xmpp.failed_logins.clone(),
+                caches: xmpp.server.cache.clone(),
+                failed_logins: node.failed_logins.clone(),
                 waits: Arc::clone(&node.waits),
             }),
-            components: Arc::new(LocalComponents(Arc::clone(&xmpp.components))),
-            remote_servers: Arc::new(LocalRemoteServers(Arc::clone(&xmpp.remote_servers))),
+            components: Arc::new(LocalComponents(Arc::clone(xmpp.server.components()))),
+            remote_servers: Arc::new(LocalRemoteServers(Arc::clone(xmpp.server.remote_servers()))),
             rooms: Arc::new(LocalRooms {
-                rooms: xmpp.rooms.clone(),
+                rooms: xmpp.server.rooms().clone(),
                 settings: Arc::clone(&xmpp.room_settings),
-                router: Arc::clone(&xmpp.router),
+                router: Arc::clone(&xmpp.server.router),
             }),
             server: Arc::new(LocalServer::new(
                 &self.configuration.config.node_name,
@@ -203,9 +130,9 @@ impl Startup<'_> {
 
     fn self_tester(&self) -> SelfTester {
         SelfTester {
-            authenticator: self.xmpp.authenticator.clone(),
+            authenticator: self.xmpp.server.authenticator.clone(),
             certificates: self.xmpp.certificate_manager.clone(),
-            cluster: Arc::clone(&self.node.cluster),
+            cluster: Arc::clone(&self.node.core.cluster),
             files: self.links.files.clone(),
             settings: self.store.settings.live(),
             client_settings: self.store.settings.live(),
@@ -320,7 +247,7 @@ impl Startup<'_> {
 
     /// Serves a service at a subdomain of each host.
     pub(super) fn serve_at_hosts(&self, prefix: &'static str, service: Arc<dyn router::Service>) {
-        let services = HostServices::new(prefix, service, &self.xmpp.router);
+        let services = HostServices::new(prefix, service, &self.xmpp.server.router);
         let domains = Arc::clone(&self.xmpp.certificate_manager.domains);
         // Changes of hosts come like those of properties.
         self.store.settings.apply(move |_| services.serve(&domains.load()));
@@ -341,8 +268,8 @@ impl Startup<'_> {
             version: store.properties_version,
             pins_changed: Arc::clone(pins_changed),
             domains: Arc::clone(&xmpp.certificate_manager.domains),
-            authenticator: xmpp.authenticator.clone(),
-            router: Arc::clone(&xmpp.router),
+            authenticator: xmpp.server.authenticator.clone(),
+            router: Arc::clone(&xmpp.server.router),
         };
         background.spawn(|stop| watch.run(background.tasks.clone(), stop));
     }
@@ -359,7 +286,7 @@ impl Startup<'_> {
         let (config, changes) = (&self.configuration.config, || store.storage.cluster().changes());
         let (vault, fence) = (
             Vault::new(store.storage.clone(), store.sealing.clone()),
-            Arc::clone(node.cluster.fence()),
+            Arc::clone(node.core.cluster.fence()),
         );
         let shared = SharedCertificates {
             vault: vault.clone(),
@@ -381,15 +308,15 @@ impl Startup<'_> {
             keeper: services.subsystem::<Keeper>().clone(),
             last: Arc::clone(&self.last_backup),
         };
-        let statistics = Statistics::new(&xmpp.message_counts, &xmpp.router, &services.clustering);
+        let statistics = Statistics::new(&xmpp.message_counts, &xmpp.server.router, &services.clustering);
         let mut jobs = vec![
             backups.job(),
             orders.job(changes()),
             statistics.job(),
             self.links.files.job(),
-            xmpp.rooms.job(&xmpp.router),
+            xmpp.server.rooms().job(&xmpp.server.router),
         ];
-        jobs.extend(features::jobs(&xmpp.router, &xmpp.feature_settings));
+        jobs.extend(features::jobs(&xmpp.server.router, &xmpp.server.feature_settings));
         jobs.extend(services.jobs());
         jobs.push(certificates::expiry_job(services));
         background.spawn(|stop| statistics.finish(stop));
@@ -436,18 +363,13 @@ impl Startup<'_> {
         let storage = || store.storage.clone();
         let readiness = || Arc::clone(&self.readiness);
 
-        background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
-        background.spawn_until_stopped(router::Resync::follow(xmpp.router.context()));
-        let router = Arc::clone(&xmpp.router);
-        background.spawn_until_stopped(async move { Devices::of(&router).hibernator.adopt_sessions(&router).await });
-        let router = Arc::clone(&xmpp.router);
-        background.spawn_until_stopped(async move { Antispam::of(&router).blocklist.follow(&router).await });
-        background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));
+        node.core.spawn_routing_tasks();
         let integrations = || Arc::clone(&xmpp.integrations);
         background.spawn(|stop| integrations().follow(stop));
-        background.spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.router), xmpp.event_node.clone()));
+        background.spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.server.router), xmpp.event_node.clone()));
         background.spawn_until_stopped(node.health.clone().watch_integrations(Arc::clone(services)));
-        xmpp.integrations.follow_cluster(&xmpp.router, &node.cluster);
+        xmpp.integrations
+            .follow_cluster(&xmpp.server.router, &node.core.cluster);
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
@@ -460,7 +382,11 @@ impl Startup<'_> {
             },
             Arc::clone(&self.last_backup),
         ));
-        background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
+        background.spawn_until_stopped(
+            node.health
+                .clone()
+                .watch_limits(xmpp.server.authenticator.clone(), limiter),
+        );
         background.spawn_until_stopped(node.health.clone().watch_senders(Arc::clone(services)));
         background.spawn_until_stopped(node.health.clone().watch_sources(Arc::clone(services)));
         background.spawn_until_stopped(
@@ -469,16 +395,15 @@ impl Startup<'_> {
                 .watch_self_test(Arc::clone(services), store.settings.live()),
         );
         background.spawn_until_stopped(diagnostics::members::collect(
-            Arc::clone(&node.cluster),
+            Arc::clone(&node.core.cluster),
             node.health.clone(),
         ));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));
         background.spawn_until_stopped(Arc::clone(logs).reset_expired_levels());
-        background.spawn(|stop| maintenance::watch_cluster(node.cluster.watch(), readiness(), stop));
+        background.spawn(|stop| maintenance::watch_cluster(node.core.cluster.watch(), readiness(), stop));
         if store.storage.kind().is_shared() {
-            background.spawn_until_stopped(crate::lost_commits::follow(Arc::clone(&xmpp.router)));
             background.spawn(|stop| watch_failed_servers(services.clustering.clone(), node.history.clone(), stop));
         }
         background.spawn(systemd::feed_watchdog);

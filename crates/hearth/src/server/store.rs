@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use assembly::Platform;
 use ops::properties::{Pins, Properties};
 use ops::server::DatabaseSettings;
 use sealing::Sealing;
@@ -30,14 +31,18 @@ pub(super) struct Store {
 
 impl Store {
     /// Opens the database. The caller has locked the data directory.
-    pub(super) async fn open(configuration: &Configuration, data_dir: DataDir) -> anyhow::Result<Self> {
+    pub(super) async fn open(
+        platform: &Platform,
+        configuration: &Configuration,
+        data_dir: DataDir,
+    ) -> anyhow::Result<Self> {
         let config = &configuration.config;
         let options = storage::Options {
             // No other process changes the accounts: while the directory is locked, commands use the control socket.
             cache_logins: config.database.is_in(&config.data_dir),
             ..config.storage_options()
         };
-        let storage = diagnostics::opened(&options, Storage::open(&options).await).await?;
+        let storage = diagnostics::opened(&options, platform.open_storage(&options).await).await?;
         storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);

@@ -29,8 +29,8 @@ impl Startup<'_> {
         };
         let tls = TlsServer::new(&xmpp.certificates, TrustAnchors::default(), &settings)?;
         let provider_file = web::provider_file_route(Arc::new(HostProviderFiles {
-            router: Arc::clone(&xmpp.router),
-            features: Arc::clone(&xmpp.feature_settings),
+            router: Arc::clone(&xmpp.server.router),
+            features: Arc::clone(&xmpp.server.feature_settings),
             files: self.links.files.clone(),
             http: Arc::clone(&self.http_settings),
         }));
@@ -45,7 +45,7 @@ impl Startup<'_> {
                 .merge(::console::chat_pages(Arc::clone(&self_service), channel))
                 .merge(::console::account_pages(Arc::clone(&self_service), channel, tasks));
             let pages = ClientPages {
-                clients: Arc::clone(&xmpp.clients),
+                clients: Arc::clone(xmpp.server.clients()),
                 bosh: Arc::clone(&xmpp.bosh),
                 settings: Arc::clone(&self.http_settings),
                 direct_tls: DirectTlsPorts {
@@ -59,16 +59,15 @@ impl Startup<'_> {
                 for_browsers: ::console::start_pages(Arc::clone(&self_service), channel),
             };
             for listener in listeners {
-                let (pages, fence) = (pages.clone(), Arc::clone(self.node.cluster.fence()));
+                let pages = pages.clone();
+                let stop = self.background.stop.clone();
                 let listener = ClientListener {
                     listener,
                     tls: tls.clone(),
                 };
-                self.background.spawn(|stop| async move {
-                    if stop.run_until_cancelled(fence.opened()).await.is_some() {
-                        web::serve_clients(listener, pages, stop).await;
-                    }
-                });
+                self.node
+                    .core
+                    .spawn_when_active(web::serve_clients(listener, pages, stop));
             }
         }
         Ok(())

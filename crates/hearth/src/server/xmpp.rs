@@ -1,17 +1,12 @@
-//! Everything that handles XMPP: TLS, logins, features, the router, the client streams and those of other servers.
+//! The production parts of the XMPP server: certificates, authentication backends, integrations and ad-hoc commands.
 
 use std::sync::Arc;
 
-use ::cluster::ClusteredCache;
-use antispam::Antispam;
 use anyhow::Context;
-use assembly::FailedLogins;
-use auth::{Authenticator, PepperReply, TokenPepper};
+use assembly::{Clients, Federation, Parts, Platform, Server};
+use auth::{PepperReply, TokenPepper};
 use certificates::{Authorities, CertificateManager};
 use config::Configuration;
-use features::{LiveSettings, RoomArchives};
-use muc::{ClusterOwnership, RoomAccounts, Rooms};
-use router::Router;
 use setting::Current;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
 use web::Bosh;
@@ -24,34 +19,25 @@ const SERVER_ALPN: &[u8] = b"xmpp-server";
 
 /// The XMPP parts of the server. They serve no clients yet.
 pub(super) struct Xmpp {
+    pub(super) server: Server,
     pub(super) certificates: Arc<Certificates>,
     pub(super) certificate_manager: CertificateManager,
     pub(super) tls: TlsServer,
-    pub(super) authenticator: Authenticator,
     pub(super) sources: Arc<sources::Sources>,
     pub(super) integrations: Arc<integrations::Integrations>,
     pub(super) event_node: integrations::EventNode,
-    /// The clustered cache.
-    pub(super) caches: ClusteredCache,
-    pub(super) failed_logins: FailedLogins,
     /// Ad-hoc commands. They are served once the console's services exist.
     pub(super) commands: Arc<adhoc::Commands>,
     /// Messages for the statistics of the hosts.
     pub(super) message_counts: Arc<MessageCounts>,
-    pub(super) router: Arc<Router>,
-    pub(super) rooms: Rooms,
     pub(super) room_settings: muc::LiveSettings,
-    pub(super) clients: Arc<c2s::Server>,
     pub(super) bosh: Arc<Bosh>,
-    pub(super) feature_settings: LiveSettings,
-    /// Connections with other servers.
-    pub(super) remote_servers: Arc<s2s::Server>,
     pub(super) remote_tls: s2s::Tls,
-    pub(super) components: Arc<component::Server>,
 }
 
 impl Xmpp {
     pub(super) async fn build(
+        platform: &Platform,
         configuration: &Configuration,
         store: &Store,
         limiter: &Arc<ConnectionLimiter>,
@@ -65,7 +51,7 @@ impl Xmpp {
         let tls = TlsServer::new(&certificates, authorities.for_clients, &settings.read())?;
 
         let token_pepper = Arc::new(LoginPepper(store.token_pepper.clone()));
-        let authenticator = wiring::authenticator(&store.storage, settings, Some(token_pepper)).await?;
+        let authenticator = wiring::authenticator(platform, &store.storage, settings, Some(token_pepper)).await?;
         let sources = wiring::sources(
             &configuration.config,
             &store.storage,
@@ -78,21 +64,7 @@ impl Xmpp {
         if let Err(error) = authenticator.refresh_fake_credentials().await {
             tracing::warn!(%error, "could not read the iteration counts of passwords; retrying");
         }
-        let caches = ClusteredCache::new();
-        let failed_logins = FailedLogins::share(&caches, &authenticator);
 
-        let feature_settings = settings.live();
-        let commands = Arc::new(adhoc::Commands::default());
-        let mut features = features::all(&feature_settings, &authenticator);
-        features.push(commands.clone());
-        let message_counts = Arc::new(MessageCounts::default());
-        features.push(message_counts.clone());
-        let room_settings = settings.live();
-        let ownership = Arc::new(ClusterOwnership::new(&caches));
-        let rooms = Rooms::new(&store.storage, Arc::clone(&room_settings), ownership).await;
-        let rooms = rooms.context("the chat rooms cannot be started")?;
-        rooms.set_archive(Arc::new(RoomArchives::new(&feature_settings)));
-        features.push(Arc::new(RoomAccounts::new(&rooms)));
         let (config, storage) = (&configuration.config, &store.storage);
         let integrations = wiring::integrations(
             config,
@@ -103,65 +75,52 @@ impl Xmpp {
             settings,
         );
         let integrations = integrations.await.context("the webhooks and rules cannot be read")?;
-        features.push(integrations.clone());
-        let component_settings = settings.live();
-        features.push(component::PrivilegedPresence::new(&component_settings));
-        let router = features::build_router(store.storage.clone(), store.hosts.clone(), features, settings.read());
-        certificate_manager.router = Some(Arc::clone(&router));
-        sources.connect(&router);
-        router.refresh_sharing().await.context("the groups cannot be read")?;
-        let configured = Arc::clone(&router);
-        settings.apply(move |values| configured.configure(values.read()));
-        Antispam::of(&router)
-            .blocklist
-            .refresh(&router)
-            .await
-            .context("the block list cannot be read")?;
-        router.services().connect(Arc::new(rooms.clone()));
-        let (served, serving) = (rooms.clone(), Arc::clone(&router));
-        settings.apply(move |_| served.serve(&serving));
+        let commands = Arc::new(adhoc::Commands::default());
+        let message_counts = Arc::new(MessageCounts::default());
+        let room_settings: muc::LiveSettings = settings.live();
         let remote_tls = remote_tls(authorities.for_servers, settings, &certificates)?;
-        let remote_settings = settings.live_from(|values| s2s::Settings {
-            trusted_networks: values.read::<auth::Settings>().trusted_networks,
-            ..values.read()
-        });
-        let remote_servers = s2s::Server::new(
-            &router,
-            remote_tls.clone(),
-            Arc::clone(&certificates),
-            remote_settings,
-            dialback_secret(store.token_pepper.clone()),
-        );
-        let components = component::Server::new(&router, authenticator.clone(), &caches, component_settings);
-        let registered = Arc::clone(&components);
-        settings.apply(move |_| registered.register());
-        let event_node = integrations::EventNode::new(&caches);
-        // Features start their services.
-        router.announce_settings().await;
 
-        let clients = c2s::Server::new(Arc::clone(&router), authenticator.clone(), tls.clone(), settings.live());
-        let bosh = Bosh::new(Arc::clone(&clients), Arc::clone(limiter));
+        let parts = Parts {
+            router: settings.read(),
+            features: settings.live(),
+            extra_features: vec![commands.clone(), message_counts.clone()],
+            integrations: Some(integrations.clone()),
+            rooms: Some(Arc::clone(&room_settings)),
+            clients: Some(Clients {
+                tls: tls.clone(),
+                settings: settings.live(),
+            }),
+            federation: Some(Federation {
+                tls: remote_tls.clone(),
+                certificates: Arc::clone(&certificates),
+                settings: settings.live_from(|values| s2s::Settings {
+                    trusted_networks: values.read::<auth::Settings>().trusted_networks,
+                    ..values.read()
+                }),
+                dialback_secret: dialback_secret(store.token_pepper.clone()),
+            }),
+            components: Some(settings.live()),
+            properties: Some(settings.clone()),
+        };
+        let server = Server::assemble(storage.clone(), store.hosts.clone(), authenticator, parts).await?;
+
+        certificate_manager.router = Some(Arc::clone(&server.router));
+        sources.connect(&server.router);
+        let event_node = integrations::EventNode::new(&server.cache);
+        let bosh = Bosh::new(Arc::clone(server.clients()), Arc::clone(limiter));
         Ok(Self {
+            server,
             certificates,
             certificate_manager,
             tls,
-            authenticator,
             sources,
             integrations,
             event_node,
-            caches,
-            failed_logins,
             commands,
             message_counts,
-            router,
-            rooms,
             room_settings,
-            clients,
             bosh,
-            feature_settings,
-            remote_servers,
             remote_tls,
-            components,
         })
     }
 }

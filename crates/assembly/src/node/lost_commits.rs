@@ -5,7 +5,7 @@ use std::sync::Arc;
 use router::Router;
 
 /// Logs each loss, and has the router compare its memory with the database. Returns when the storage is closed.
-pub(crate) async fn follow(router: Arc<Router>) {
+pub(super) async fn follow(router: Arc<Router>) {
     let (mut changes, mut known) = (router.storage().cluster().changes(), None);
     while let Some(versions) = changes.changed().await {
         if known
@@ -13,6 +13,7 @@ pub(crate) async fn follow(router: Arc<Router>) {
             .is_some_and(|before| before != versions.lost_commits)
         {
             tracing::error!(
+                target: "hearth",
                 "the database has lost changes that it had confirmed, probably in a failover to a standby that was behind; \
                  messages, accounts and settings of that time may be missing"
             );
