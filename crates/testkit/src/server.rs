@@ -10,11 +10,11 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use auth::{Authenticator, PepperReply, SystemRandom, TokenPepper};
+use assembly::{Clients, Parts, Platform};
+use auth::{Authenticator, PepperReply, TokenPepper};
 use c2s::{Begin, Encryption, Peer};
 use protocol::{Jid, stream::Limits};
 use router::Router;
-use storage::{Storage, SystemClock};
 use stream::{MessageConnection, MessageTransport, memory_pair};
 use tempfile::TempDir;
 use transport::{
@@ -114,7 +114,8 @@ impl Server {
             cache_logins,
             ..storage::Options::new(database.url())
         };
-        let storage = Storage::open(&options).await.expect("the database opens");
+        let platform = Platform::system();
+        let storage = platform.open_storage(&options).await.expect("the database opens");
         let mut domains = vec![HOST.to_owned()];
         domains.extend(setup.more_hosts);
         let hosts = storage.hosts().seed(&domains).await.expect("hosts are seeded");
@@ -123,31 +124,29 @@ impl Server {
             iterations: 4096,
             ..setup.auth
         };
-        let authenticator = Authenticator::new(
-            storage.clone(),
-            cheap,
-            Some(Arc::new(FixedPepper)),
-            Arc::new(SystemClock),
-            Arc::new(SystemRandom),
-        )
-        .await
-        .expect("secrets are made");
+        let authenticator = platform
+            .authenticator(&storage, cheap, Some(Arc::new(FixedPepper)))
+            .await
+            .expect("secrets are made");
         authenticator.set_allowed_networks(auth::admission::AllowedNetworks {
             users: setup.c2s.allowed.clone(),
             ..Default::default()
         });
-        let features = features::all(&Arc::new(ArcSwap::from_pointee(setup.features)), &authenticator);
-        let router = features::build_router(storage, hosts, features, setup.router);
-        router.refresh_sharing().await.expect("groups are read");
-        router.announce_settings().await;
-        tokio::spawn(router.clone().follow_sharing());
+
         let c2s_settings = Arc::new(ArcSwap::from_pointee(setup.c2s));
-        let clients = c2s::Server::new(
-            router.clone(),
-            authenticator.clone(),
-            tls(&files, &domains),
-            c2s_settings.clone(),
-        );
+        let parts = Parts {
+            router: setup.router,
+            features: setup.features.live(),
+            clients: Some(Clients {
+                tls: tls(&files, &domains),
+                settings: c2s_settings.clone(),
+            }),
+            ..Parts::default()
+        };
+        let server = assembly::Server::assemble(storage, hosts, authenticator, parts).await;
+        let server = server.expect("the server is assembled");
+        let clients = Arc::clone(server.clients());
+        tokio::spawn(server.router.clone().follow_sharing());
 
         let limiter = ConnectionLimiter::new(setup.connections);
         let starttls = serve(&clients, &limiter, Begin::StartTls);
@@ -155,8 +154,8 @@ impl Server {
         Self {
             starttls,
             direct_tls,
-            router,
-            authenticator,
+            router: server.router,
+            authenticator: server.authenticator,
             clients,
             c2s_settings,
             // Offset by node: account names must be unique in a shared database.

@@ -9,11 +9,12 @@ use std::{
     sync::Arc,
 };
 
-use auth::{Authenticator, SystemRandom};
+use assembly::{Parts, Platform, Server};
+use auth::Authenticator;
 use features::{LiveSettings, Settings};
 use protocol::{Jid, Stanza};
 use router::{Account, ClientInfo, ConflictPolicy, Feature, Router, Session};
-use storage::{Credentials, Options, Storage, SystemClock};
+use storage::{Credentials, Options};
 use tempfile::TempDir;
 
 pub use client::Client;
@@ -82,30 +83,30 @@ impl Harness {
         more: Option<Arc<dyn Feature>>,
     ) -> Self {
         crate::descriptors::raise_limit();
-        let storage = Storage::open(&options).await.expect("the database opens");
+        let platform = Platform::system();
+        let storage = platform.open_storage(&options).await.expect("the database opens");
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("the database takes hosts");
         let cheap = auth::Settings {
             iterations: *auth::Settings::ITERATIONS.start(),
             ..auth::Settings::default()
         };
-        let authenticator = Authenticator::new(
-            storage.clone(),
-            cheap,
-            None,
-            Arc::new(SystemClock),
-            Arc::new(SystemRandom),
-        )
-        .await
-        .expect("the database takes secrets");
-        let settings = settings.live();
-        let mut features = features::all(&settings, &authenticator);
-        features.extend(more);
-        let router = features::build_router(storage, hosts, features, bounds);
-        router.announce_settings().await;
+        let authenticator = platform
+            .authenticator(&storage, cheap, None)
+            .await
+            .expect("the database takes secrets");
+
+        let parts = Parts {
+            router: bounds,
+            features: settings.live(),
+            extra_features: more.into_iter().collect(),
+            ..Parts::default()
+        };
+        let server = Server::assemble(storage, hosts, authenticator, parts).await;
+        let server = server.expect("the server is assembled");
         Self {
-            router,
-            settings,
-            authenticator,
+            router: server.router,
+            settings: server.feature_settings,
+            authenticator: server.authenticator,
             _dir: dir,
         }
     }
