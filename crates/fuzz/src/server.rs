@@ -7,20 +7,18 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use auth::{Authenticator, SystemRandom};
-use cluster::ClusteredCache;
-use features::{RoomArchives, UploadService};
-use muc::{ClusterOwnership, RoomAccounts, Rooms};
+use assembly::{Parts, Platform};
+use features::UploadService;
 use ops::{Actor, Role, Services};
 use protocol::{Jid, Kind, Stanza};
 use proxy65::Proxy;
 use router::{Account, ClientInfo, ConflictPolicy, Delivery, InboxEvent, Registration, Router, Session};
-use storage::{Storage, SystemClock};
+use storage::Storage;
 use testkit::{
     test_router::{DOMAINS, jid},
     uploads::Uploads,
 };
-use testkit_ops::{Parts, grant};
+use testkit_ops::grant;
 use tokio_util::sync::CancellationToken;
 use transport::{CertificateFolder, Certificates, TlsServer, TlsSettings, TrustAnchors};
 
@@ -34,7 +32,7 @@ const ITERATIONS: u32 = 1;
 /// The server of one input.
 pub(crate) struct Server {
     pub(crate) router: Arc<Router>,
-    pub(crate) authenticator: Authenticator,
+    pub(crate) assembled: assembly::Server,
     pub(crate) operations: Arc<Services>,
     commands: Arc<adhoc::Commands>,
     _services: (Uploads, [Registration; 2]),
@@ -53,47 +51,53 @@ pub(crate) struct Client {
 impl Server {
     /// Starts a server for the hosts `localhost` and `example.net`.
     pub(crate) async fn start(storage: Storage) -> Self {
-        Self::with_proxy(storage, new_proxy()).await
+        Self::with_streams(storage, Parts::default()).await
+    }
+
+    /// Starts a server with the client or federation streams in `streams`.
+    pub(crate) async fn with_streams(storage: Storage, streams: Parts) -> Self {
+        Self::assemble(storage, new_proxy(), streams).await
     }
 
     /// Starts a server with this proxy for files.
     pub(crate) async fn with_proxy(storage: Storage, proxy: Arc<Proxy>) -> Self {
+        Self::assemble(storage, proxy, Parts::default()).await
+    }
+
+    async fn assemble(storage: Storage, proxy: Arc<Proxy>, streams: Parts) -> Self {
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("the database takes hosts");
         let logins = auth::Settings {
             iterations: ITERATIONS,
             anonymous_hosts: vec![DOMAINS[1].to_owned()],
             ..auth::Settings::default()
         };
-        let (clock, random) = (Arc::new(SystemClock), Arc::new(SystemRandom));
-        let authenticator = Authenticator::new(storage.clone(), logins, None, clock, random).await;
+        let authenticator = Platform::system().authenticator(&storage, logins, None).await;
         let authenticator = authenticator.expect("the database takes secrets");
 
         let mut settings = features::Settings::default();
         settings.archive.has_full_text = true;
-        let (settings, commands) = (settings.live(), Arc::new(adhoc::Commands::default()));
-        let ownership = Arc::new(ClusterOwnership::new(&ClusteredCache::new()));
-        let rooms = Rooms::new(&storage, muc::Settings::default().live(), ownership).await;
-        let rooms = rooms.expect("the rooms start");
-        rooms.set_archive(Arc::new(RoomArchives::new(&settings)));
-        let mut features = features::all(&settings, &authenticator);
-        features.push(commands.clone());
-        features.push(Arc::new(RoomAccounts::new(&rooms)));
+        let commands = Arc::new(adhoc::Commands::default());
+        let parts = Parts {
+            features: settings.live(),
+            extra_features: vec![commands.clone()],
+            rooms: Some(muc::Settings::default().live()),
+            ..streams
+        };
+        let assembled = assembly::Server::assemble(storage.clone(), hosts, authenticator, parts).await;
+        let assembled = assembled.expect("the server is assembled");
 
-        let router = features::build_router(storage.clone(), hosts, features, router::Settings::default());
-        router.services().connect(Arc::new(rooms.clone()));
-        rooms.serve(&router);
+        let router = Arc::clone(&assembled.router);
         let uploads = Uploads::new(&storage);
         let upload_service = UploadService::new(uploads.files.clone());
         let registrations = [
             router.services().register("upload.localhost", upload_service),
             router.services().register("proxy.localhost", proxy),
         ];
-        router.announce_settings().await;
-        let operations = Arc::new(Parts::running(&router, &authenticator).services());
+        let operations = Arc::new(testkit_ops::Parts::running(&router, &assembled.authenticator).services());
         commands.serve(Arc::clone(&operations));
         Self {
             router,
-            authenticator,
+            assembled,
             operations,
             commands,
             _services: (uploads, registrations.map(|it| it.expect("the domain is free"))),

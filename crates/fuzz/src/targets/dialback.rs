@@ -24,6 +24,7 @@ use std::{
     sync::Arc,
 };
 
+use assembly::{Federation, Parts};
 use protocol::{
     Element, Jid, MessageType, Stanza, ns,
     stream::{Frame, Limits, Tokenizer},
@@ -70,9 +71,15 @@ struct Peers {
 /// Returns whether a stanza of another server was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let (server, mut peers) = (Server::start(time.open_database().await).await, Peers::new());
+        let mut peers = Peers::new();
+        let parts = Parts {
+            federation: Some(federation(&peers)),
+            ..Parts::default()
+        };
+        let server = Server::with_streams(time.open_database().await, parts).await;
         let listener = socket::listener(ListenerSettings::default());
-        let (address, streams) = (listener.local_addr(), start_streams(&server, &peers));
+        let address = listener.local_addr();
+        let streams = Arc::clone(server.assembled.remote_servers());
         tokio::spawn(async move { streams.serve(listener, false).await });
         let mut juliet = server.online("juliet@localhost/balcony").await;
         for (word, argument) in script::steps(input) {
@@ -98,7 +105,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     })
 }
 
-fn start_streams(server: &Server, peers: &Peers) -> Arc<s2s::Server> {
+fn federation(peers: &Peers) -> Federation {
     let routes = vec![peers.evil.route(EVIL), peers.honest.route(HONEST)];
     let settings = s2s::Settings {
         is_tls_required: false,
@@ -115,7 +122,12 @@ fn start_streams(server: &Server, peers: &Peers) -> Arc<s2s::Server> {
         client: client.expect("TLS is set up"),
     };
     let secret: SecretSource = Box::new(|| Box::pin(async { Some([7; 32]) }));
-    s2s::Server::new(&server.router, tls, certificates, settings.live(), secret)
+    Federation {
+        tls,
+        certificates,
+        settings: settings.live(),
+        dialback_secret: secret,
+    }
 }
 
 async fn write(juliet: &mut Client, to: &[u8]) {

@@ -14,6 +14,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
+use assembly::{Clients, Parts};
 use protocol::{Kind, MessageType};
 use testkit::test_router::jid;
 use tokio_util::sync::CancellationToken;
@@ -40,10 +41,16 @@ pub(super) struct Web {
 
 impl Web {
     pub(super) async fn start(time: &Time) -> Self {
-        let server = Server::start(time.open_database().await).await;
+        let streams = Parts {
+            clients: Some(Clients {
+                tls: server::tls().1,
+                settings: Arc::default(),
+            }),
+            ..Parts::default()
+        };
+        let server = Server::with_streams(time.open_database().await, streams).await;
         server.account(&jid("romeo@localhost")).await;
-        let (router, authenticator) = (server.router.clone(), server.authenticator.clone());
-        let clients = c2s::Server::new(router, authenticator, server::tls().1, Arc::default());
+        let clients = Arc::clone(server.assembled.clients());
         let pages = ClientPages {
             bosh: Bosh::new(clients.clone(), ConnectionLimiter::new(ConnectionLimits::default())),
             clients,
