@@ -202,7 +202,7 @@ impl Server {
 
     /// Discards a stanza whose sender was blocked while it waited for the client. Returns whether it did.
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
-        let is_blocked = self.router.blocklist().refuses(&delivery.stanza);
+        let is_blocked = !delivery.holds_ack() && self.router.blocklist().refuses(&delivery.stanza);
         if is_blocked {
             self.router
                 .tracer()

@@ -93,17 +93,20 @@ impl Resumptions {
         resumption
     }
 
-    /// Removes a stream that has ended, and remembers how many stanzas were handled.
+    /// Removes a stream that has ended, and remembers how many stanzas were handled, if that is known.
     pub(crate) fn forget(&self, management: &StreamManagement) {
         let Some(resumption) = &management.resumption else {
             return;
         };
         self.remove(resumption);
         let session = &resumption.session;
+        let Some(handled) = session.pending_acks.final_count(management.outbox.received()) else {
+            return;
+        };
         let stream = EndedStream {
             id: resumption.id.clone(),
             account: session.account.jid.clone(),
-            handled: session.pending_acks.count(management.outbox.received()),
+            handled,
         };
         let mut ended = self.ended.lock();
         ended.truncate(ENDED_MAX - 1);

@@ -64,7 +64,7 @@ async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn
     outbox.shrink();
     let _ = tokio::time::timeout(COMMIT_TIMEOUT, session.pending_acks.all_settled()).await;
     let stream = LostStream {
-        handled: session.pending_acks.count(outbox.received()),
+        handled: session.pending_acks.final_count(outbox.received()),
         acked: outbox.acked(),
         unacked: outbox.unacked().collect(),
         resume_time: Duration::from_secs(server.settings().resume_secs.into()),

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Jid, Stanza};
+use protocol::{Jid, Kind, MessageType, Stanza};
 use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
 use tokio::{
     sync::watch,
@@ -475,6 +475,12 @@ impl Relay {
             .collect();
         for recipient in to {
             for (Delivery { stanza, .. }, is_checked) in deliveries.iter().zip(&checks) {
+                if stanza.kind == Kind::Message(MessageType::Error) {
+                    self.reading_time.wait_for(&self.cx, &recipient).await;
+                    if self.try_bounce(&stanza.clone().to(recipient.clone())) {
+                        continue;
+                    }
+                }
                 if self.slow_readers.contains(&recipient) || self.arrivals.keep(&recipient, stanza) {
                     continue;
                 }
@@ -491,6 +497,19 @@ impl Relay {
                     .await;
             }
         }
+    }
+
+    /// Delivers a bounce through the guard of its message, so that the acknowledgement cannot overtake it. Returns false
+    /// if no such message is waiting. If IDs repeat, the oldest match also holds back the later ones.
+    fn try_bounce(&self, error: &Stanza) -> bool {
+        self.waiting.iter().any(|Waiting { request, ack_guard, .. }| {
+            let sent = &request.stanza;
+            matches!(sent.kind, Kind::Message(_))
+                && (&sent.from, &sent.id) == (&error.to, &error.id)
+                && ack_guard
+                    .as_ref()
+                    .is_some_and(|guard| guard.try_bounce(self.cx.router(), error))
+        })
     }
 
     async fn send_to_client(&self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {

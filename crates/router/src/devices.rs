@@ -143,6 +143,7 @@ impl Session {
     /// Records that the client has a stanza: it has acknowledged it (XEP-0198). Without stream management, the socket
     /// has accepted it.
     pub fn confirm(&self, delivery: &Delivery) {
+        self.pending_acks.confirm(delivery);
         if let Some(device) = self.device.get() {
             device.confirm(delivery);
         }

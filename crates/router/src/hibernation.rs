@@ -64,8 +64,8 @@ pub trait HibernatedSession: Send {
 
 /// A stream that has just lost its connection.
 pub struct LostStream<'a> {
-    /// Number of the client's stanzas that were handled.
-    pub handled: u32,
+    /// Number of the client's stanzas that were handled, if that is known.
+    pub handled: Option<u32>,
     /// Number of stanzas that the client has acknowledged, modulo 2³².
     pub acked: u32,
     /// The stanzas after those, in order.

@@ -1,11 +1,21 @@
 //! Stanzas of a client that may not be acknowledged yet (XEP-0198 §4), because their data is not in the database.
+//!
+//! A bounce exists only in memory, so a client must never see a count that covers a bounced message before it has the
+//! bounce. The bounce is registered before its message stops being pending, and then limits each count:
+//!
+//! | the bounce is | `<a/>` | `<resumed/>` | `<failed/>` |
+//! |---|---|---|---|
+//! | queued | stops before the message | stops before the message | stops before the message |
+//! | written | no limit, as it follows the bounce | stops before the message | has no count |
+//! | acknowledged | no limit | no limit | no limit |
 
 use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
+use protocol::{Kind, Stanza};
 use tokio::sync::Notify;
 
-use crate::Session;
+use crate::{Delivery, Router, Session};
 
 /// Stanzas of one stream that still wait for a commit, oldest first.
 #[derive(Debug, Default)]
@@ -17,6 +27,8 @@ pub struct PendingAcks {
 #[derive(Debug, Default)]
 struct State {
     queue: VecDeque<PendingStanza>,
+    /// Bounces that the client has not acknowledged. The limits of the inbox and the outbox bound their number.
+    bounces: Vec<Bounce>,
     /// Grows when stanza numbers are reused, so that a late commit does not settle a new stanza with the same number.
     era: u32,
     /// The last answer to the client acknowledged fewer stanzas than it had sent. It gets another answer later.
@@ -24,7 +36,7 @@ struct State {
 }
 
 /// Number of a stanza on its stream, which is valid until the client resumes the stream.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StanzaNumber {
     number: u32,
     era: u32,
@@ -37,21 +49,82 @@ struct PendingStanza {
     commits_due: u32,
 }
 
+#[derive(Debug)]
+struct Bounce {
+    message: StanzaNumber,
+    is_written: bool,
+}
+
 impl PendingAcks {
-    /// Number of the `received` stanzas that may be acknowledged: all before the first pending one.
+    /// Number of the `received` stanzas before the first pending one. It ignores bounces, so never send it to a client.
     #[must_use]
     pub fn count(&self, received: u32) -> u32 {
         self.state.lock().count(received)
     }
 
-    /// Same as [`Self::count`], for an answer to the client. If it is less than `received`, the session is woken when
-    /// it grows.
+    /// The count for `<a/>`. If it is less than `received`, the session is woken when it grows.
     #[must_use]
     pub fn count_for_answer(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
-        let count = state.count(received);
+        let count = state.count_before_bounces(received, |bounce| !bounce.is_written);
         state.is_answer_due = count != received;
         count
+    }
+
+    /// The count for `<failed/>`, once the stream cannot be resumed.
+    ///
+    /// Returns `None` if a bounce may or may not have arrived: a count that excludes its message could be lower than an
+    /// `<a/>` that the client has seen.
+    #[must_use]
+    pub fn final_count(&self, received: u32) -> Option<u32> {
+        let state = self.state.lock();
+        if state.bounces.iter().any(|bounce| bounce.is_written) {
+            return None;
+        }
+        Some(state.count_before_bounces(received, |_| true))
+    }
+
+    /// Wraps the error for the stanza that was just received as `number`. The caller must queue it.
+    #[must_use]
+    pub fn bounce_latest(&self, number: Option<u32>, error: Stanza) -> Delivery {
+        self.bounce(number.map(|number| self.number(number)), error)
+    }
+
+    /// Wraps the error for a stanza. If that is a message, it does not count as handled until the client has the error.
+    pub(crate) fn bounce(&self, number: Option<StanzaNumber>, error: Stanza) -> Delivery {
+        let mut delivery = Delivery::new(error);
+        let mut state = self.state.lock();
+        if let Some(message) = number
+            && message.era == state.era
+            && matches!(delivery.stanza.kind, Kind::Message(_))
+        {
+            state.bounces.push(Bounce {
+                message,
+                is_written: false,
+            });
+            delivery.bounced = Some(message);
+        }
+        delivery
+    }
+
+    /// Records that a stanza was written to the connection, so that any later `<a/>` arrives after it.
+    pub fn mark_written(&self, delivery: &Delivery) {
+        let Some(message) = delivery.bounced else { return };
+        let mut state = self.state.lock();
+        // A multicast message can bounce once per recipient.
+        let mut bounces = state.bounces.iter_mut();
+        if let Some(bounce) = bounces.find(|bounce| bounce.message == message && !bounce.is_written) {
+            bounce.is_written = true;
+        }
+    }
+
+    /// Records that the client has acknowledged a stanza.
+    pub(crate) fn confirm(&self, delivery: &Delivery) {
+        let Some(message) = delivery.bounced else { return };
+        let mut state = self.state.lock();
+        if let Some(index) = state.bounces.iter().position(|bounce| bounce.message == message) {
+            state.bounces.remove(index);
+        }
     }
 
     /// Number of pending stanzas.
@@ -64,8 +137,9 @@ impl PendingAcks {
     /// pending ones. The client sends those again, with the same numbers.
     pub fn rewind(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
-        let count = state.count(received);
+        let count = state.count_before_bounces(received, |_| true);
         state.queue.clear();
+        state.bounces.clear();
         state.era = state.era.wrapping_add(1);
         count
     }
@@ -143,6 +217,19 @@ impl PendingAcks {
 }
 
 impl State {
+    /// Like [`Self::count`], but also stops before the first message whose bounce `is_missing`.
+    fn count_before_bounces(&self, received: u32, is_missing: impl Fn(&Bounce) -> bool) -> u32 {
+        let mut count = self.count(received);
+        for bounce in &self.bounces {
+            let before = bounce.message.number.wrapping_sub(1);
+            // Counts wrap around, so compare their distances from `received`.
+            if is_missing(bounce) && received.wrapping_sub(before) > received.wrapping_sub(count) {
+                count = before;
+            }
+        }
+        count
+    }
+
     /// Number of stanzas before the first pending one.
     fn count(&self, received: u32) -> u32 {
         self.queue
@@ -179,6 +266,25 @@ impl AckGuard {
     /// See [`PendingAcks::is_current`].
     pub(crate) fn is_current(&self) -> bool {
         self.session.pending_acks.is_current(self.number)
+    }
+
+    /// Queues a service's bounce for the guarded message. Call it before [`Self::settle`].
+    ///
+    /// Returns false if the stream that sent the message is gone. The caller should then route the bounce.
+    #[must_use]
+    pub fn try_bounce(&self, router: &Arc<Router>, error: &Stanza) -> bool {
+        let session = &self.session;
+        // A session with a bare JID sends on behalf of an account, and has no stream.
+        if session.jid.is_bare() || !self.is_current() {
+            return false;
+        }
+
+        let delivery = session.pending_acks.bounce(Some(self.number), error.clone());
+        if session.inbox.push(delivery).is_err() {
+            return false;
+        }
+        router.carbons.copy_error(router, session, error);
+        true
     }
 
     /// Allows the acknowledgement: the data is in the database, or need not be stored.

@@ -111,9 +111,9 @@ impl Router {
     /// Returns an error to the sender, then sends the stanzas that filters and features added.
     pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
-            flow.release_acknowledgement();
             self.tracer.trace_refusal(&flow.stanza, &error);
-            self.bounce(&flow.stanza, flow.sender, &error).await;
+            self.bounce(&flow.stanza, flow.sender, flow.number, &error).await;
+            flow.release_acknowledgement();
         }
         for effect in std::mem::take(&mut flow.effects) {
             Box::pin(self.route_for(effect, flow.initiator().cloned())).await;
@@ -121,7 +121,13 @@ impl Router {
     }
 
     /// Answers a stanza with an error, unless the RFC forbids it.
-    async fn bounce(self: &Arc<Self>, stanza: &Stanza, sender: Option<&Arc<Session>>, error: &StanzaError) {
+    async fn bounce(
+        self: &Arc<Self>,
+        stanza: &Stanza,
+        sender: Option<&Arc<Session>>,
+        number: Option<StanzaNumber>,
+        error: &StanzaError,
+    ) {
         monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
         let Some(mut answer) = stanza.bounce(error) else { return };
         match sender {
@@ -130,7 +136,8 @@ impl Router {
                 if matches!(answer.kind, Kind::Message(_)) {
                     self.carbons.copy_error(self, session, &answer);
                 }
-                self.forwarder.send_to_session(session, answer);
+                let delivery = session.pending_acks.bounce(number, answer);
+                self.forwarder.deliver_to_session(session, delivery);
             }
             // This ends here, because an error is never answered with another error.
             None => Box::pin(self.route_bounce(answer)).await,

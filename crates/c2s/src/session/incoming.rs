@@ -52,7 +52,9 @@ impl ConnectedStream {
                 Ok(result) => Some(result),
                 Err(error) => refusal(&stanza, &error),
             };
-            self.answer(answer);
+            if let Some(answer) = answer {
+                self.answer(Delivery::new(answer));
+            }
             return Ok(());
         }
         self.server.router.accept(session, stanza, number).await;
@@ -62,22 +64,21 @@ impl ConnectedStream {
     }
 
     fn malformed(&mut self, malformed: Malformed) {
-        if let Some(management) = &mut self.bound.management {
-            management.outbox.count_received();
-        }
+        let management = self.bound.management.as_mut();
+        let number = management.map(|management| management.outbox.count_received());
         let Malformed { mut stanza, error } = malformed;
         stanza.from = Some(self.bound.session.jid.clone());
         self.server.router.tracer().trace_malformed(&stanza, &error);
-        self.answer(refusal(&stanza, &error));
+        if let Some(answer) = refusal(&stanza, &error) {
+            self.answer(self.bound.session.pending_acks.bounce_latest(number, answer));
+        }
     }
 
     /// Sends an answer of the stream itself. It goes through the inbox like all others, so that it waits while the
     /// client does not read, or owes acknowledgements.
-    fn answer(&self, answer: Option<Stanza>) {
-        if let Some(answer) = answer {
-            // A session that is being closed needs no answer.
-            let _ = self.bound.session.inbox.push(Delivery::new(answer));
-        }
+    fn answer(&self, answer: Delivery) {
+        // A session that is being closed needs no answer.
+        let _ = self.bound.session.inbox.push(answer);
     }
 
     fn element(&mut self, element: &Element) -> Result<(), StreamError> {

@@ -49,13 +49,13 @@ impl ConnectedStream {
             self.bound.keep_due(self.settings.held_presences);
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
-        self.send_late_ack();
         let (server, session) = (&self.server, &self.bound.session);
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
         // A device with push is woken unless it acknowledges soon. An earlier request does not cover these stanzas.
         let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
+        self.send_late_ack();
         let must_ask = |outbox: &Outbox<Delivery>| {
             // A full outbox may have few stanzas, if they are large.
             outbox.should_request() || outbox.needs_request() && self.is_outbox_full()
@@ -97,6 +97,7 @@ impl ConnectedStream {
             }
             self.server.router.tracer().trace_sent(session, delivery);
             self.connection.write_stanza(&delivery.stanza);
+            session.pending_acks.mark_written(delivery);
             self.bound.mark_sent();
         }
         // An idle session needs no buffer.
@@ -119,7 +120,7 @@ impl ConnectedStream {
         }
     }
 
-    /// Completes the answer to an earlier `<r/>`, if a commit was in progress then.
+    /// Completes the answer to an earlier `<r/>`, if a commit or a bounce was outstanding then.
     fn send_late_ack(&mut self) {
         if let Some(management) = &mut self.bound.management {
             let acks = &self.bound.session.pending_acks;

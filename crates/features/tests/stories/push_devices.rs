@@ -444,7 +444,7 @@ async fn the_trace_of_a_missed_message_says_that_the_sleeping_phone_will_find_it
     story.groupchat("/romeo", &format!("{BODY}{delay}")).await;
     let message = std::iter::from_fn(|| phone.next_stanza()).last().unwrap();
     let stream = LostStream {
-        handled: 0,
+        handled: Some(0),
         acked: 0,
         unacked: Vec::new(),
         resume_time: Duration::ZERO,

@@ -157,7 +157,8 @@ struct Lost {
     /// When the connection was lost.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     at: Timestamp,
-    /// Number of the client's stanzas that were handled. Unknown if the node has failed before the connection.
+    /// Number of the client's stanzas that were handled. Unknown if the node has failed before the connection, or
+    /// if a bounce was in flight.
     handled: Option<u32>,
     /// Stored messages that the client may have got: the number of each in the stream, and its row or its ID as a kept
     /// message.

@@ -67,7 +67,7 @@ impl Hibernator {
         }
         sleeper.set_lost(Some(Lost {
             at: now,
-            handled: Some(stream.handled),
+            handled: stream.handled,
             unacked,
         }));
         sleeper

@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use protocol::Stanza;
 use storage::{Clock, LogId, ServerClock, SystemClock};
 
+use crate::pending_acks::StanzaNumber;
+
 /// Stanza for a session, with its row in the account's message log if it has one.
 #[derive(Debug)]
 pub struct Delivery {
@@ -21,6 +23,8 @@ pub struct Delivery {
     pub is_of_stranger: bool,
     /// The trace of the stanza, once it is known.
     pub(crate) trace: Option<crate::Trace>,
+    /// The client's message that this stanza bounces.
+    pub(crate) bounced: Option<StanzaNumber>,
 }
 
 impl Delivery {
@@ -43,6 +47,7 @@ impl Delivery {
             has_system_time: false,
             is_of_stranger: false,
             trace: None,
+            bounced: None,
         }
     }
 
@@ -53,6 +58,12 @@ impl Delivery {
             log_id: Some(row),
             ..Self::storable(stanza, row)
         }
+    }
+
+    /// Whether this is a bounce that an acknowledgement waits for. Discarding it would stall the stream's count.
+    #[must_use]
+    pub fn holds_ack(&self) -> bool {
+        self.bounced.is_some()
     }
 
     /// The time at which the stanza was sent.

@@ -72,7 +72,12 @@ impl Forwarder {
 
     /// Sends a stanza that is not in the log to one session, even if the session has just moved to another node.
     pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
-        let Err(refused) = session.inbox.push(Delivery::new(stanza)) else {
+        self.deliver_to_session(session, Delivery::new(stanza));
+    }
+
+    /// Like [`Self::send_to_session`], for a prepared delivery.
+    pub(crate) fn deliver_to_session(&self, session: &Session, delivery: Delivery) {
+        let Err(refused) = session.inbox.push(delivery) else {
             return;
         };
         let flow = Flow::new(*refused.into_delivery().stanza, None);
