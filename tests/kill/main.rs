@@ -8,6 +8,7 @@
 //! `HEARTH_KILL_PAIRS` and `HEARTH_KILL_ROUNDS` set the size. `HEARTH_KILL_SEED` repeats the random choices of a run.
 
 mod clients;
+mod outage;
 
 use std::{
     collections::BTreeSet,

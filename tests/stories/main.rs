@@ -4,6 +4,7 @@
 
 mod barriers;
 mod binding;
+mod bounces;
 mod chat;
 mod client_state;
 mod device_logout;

@@ -165,6 +165,22 @@ async fn a_message_is_acknowledged_when_it_is_stored() {
     assert_eq!(crone.handled(), 4);
 }
 
+#[tokio::test]
+async fn rejected_message_is_not_acknowledged_before_its_bounce() {
+    let server = RoomHarness::open().await;
+    let mut crone = server.owner(CRONE, FIRST).await.with_acknowledgements();
+    says(&mut crone, "<body>hi</body>").await;
+    crone.skips();
+    let private = format!("<message type='chat' to='{ROOM}/nobody'><body>hi</body></message>");
+    assert_eq!(refused(&mut crone, &private).await, Condition::ItemNotFound);
+
+    crone.session.pending_acks.all_settled().await;
+    assert_eq!(crone.session.pending_acks.count_for_answer(2), 1);
+    assert_eq!(crone.session.pending_acks.final_count(2), Some(1));
+    crone.acknowledges();
+    assert_eq!(crone.session.pending_acks.final_count(2), Some(2));
+}
+
 /// Everything must fit into a message between two nodes. Otherwise it would be sent again and again.
 #[tokio::test]
 async fn stanzas_and_lists_that_are_too_large_are_refused() {

@@ -1,0 +1,48 @@
+//! A message that bounces during a database outage stays unacknowledged if the bounce is lost.
+
+use anyhow::{Result, ensure};
+use protocol::Jid;
+use testkit::{
+    client::Connect,
+    databases::{Durability, Kind, Server},
+    sm_client::SmClient,
+};
+use tests::support::process::{DOMAIN, Home};
+use tokio::task::block_in_place;
+
+use crate::PASSWORD;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_resumption_does_not_acknowledge_a_message_whose_bounce_was_lost() -> Result<()> {
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let home = Home::new()?
+        .with("HEARTH_DATABASE__URL", &database.url())
+        .with_database()?;
+    home.add_account("romeo", PASSWORD)?;
+    home.add_account("juliet", PASSWORD)?;
+    let server = home.start()?;
+    let address = server.addresses().c2s_tls;
+    let sender: Jid = format!("romeo@{DOMAIN}").parse()?;
+    let recipient: Jid = format!("juliet@{DOMAIN}").parse()?;
+    let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
+    let bound = login.expect("the password is right").bind("phone").await;
+    let mut romeo = SmClient::enable(bound.expect("the resource is free")).await;
+
+    block_in_place(|| database.pause())?;
+    romeo.say(&recipient, [1]).await;
+    let bounce = romeo.stanza().await;
+    ensure!(bounce.get("type") == Some("error"), "{}", bounce.to_xml());
+    block_in_place(|| database.resume())?;
+    // Until the sender's archive row is committed, it holds back the count by itself.
+    romeo.settle().await;
+    romeo.wire.send("</stream:stream>").await;
+    romeo.end().await;
+
+    // As far as the server can tell, none of its output has arrived.
+    let mut lost = romeo.cut();
+    lost.received = 0;
+    let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
+    let reply = lost.ask_on(&mut login.expect("the database is back").wire).await;
+    ensure!(reply.name == "failed" && reply.get("h").is_none(), "{}", reply.to_xml());
+    Ok(())
+}

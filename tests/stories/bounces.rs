@@ -1,0 +1,50 @@
+//! XEP-0198: no count covers a bounced message unless its sender has the bounce.
+
+use testkit::{
+    server::{HOST, Server},
+    sm_client::SmClient,
+};
+
+/// One message that the router rejects, and one that the stream rejects as malformed.
+fn rejected_messages() -> [String; 2] {
+    [HOST, "@"].map(|to| format!("<message type='chat' id='m' to='{to}'><body>1</body></message>"))
+}
+
+#[tokio::test]
+async fn acknowledgement_does_not_overtake_a_bounce() {
+    let server = Server::start().await;
+    for message in rejected_messages() {
+        let mut romeo = SmClient::user(&server, "romeo").await;
+        romeo.send(&format!("{message}<r xmlns='urn:xmpp:sm:3'/>")).await;
+        while romeo.ack().await == 0 {}
+        assert_eq!(romeo.received(), 1, "{message}");
+    }
+}
+
+#[tokio::test]
+async fn resumption_counts_a_bounced_message_only_if_the_bounce_arrived() {
+    let server = Server::start().await;
+    for message in rejected_messages() {
+        for (has_arrived, outcome, handled) in [
+            (true, "resumed", Some("1")),
+            (false, "resumed", Some("0")),
+            (true, "failed", Some("1")),
+            (false, "failed", None),
+        ] {
+            let mut romeo = SmClient::user(&server, "romeo").await;
+            romeo.send(&message).await;
+            assert_eq!(romeo.stanza().await.get("type"), Some("error"));
+            romeo.settle().await;
+            if outcome == "failed" {
+                romeo.acknowledge_count(u32::from(has_arrived)).await;
+                romeo.wire.send("</stream:stream>").await;
+                romeo.end().await;
+            }
+
+            let mut lost = romeo.cut();
+            lost.received = u32::from(has_arrived);
+            let (reply, _wire) = lost.ask(&server, &lost.jid).await;
+            assert_eq!((reply.name.as_str(), reply.get("h")), (outcome, handled), "{message}");
+        }
+    }
+}
