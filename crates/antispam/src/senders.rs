@@ -5,11 +5,7 @@
 mod counts;
 mod table;
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, Kind, PresenceType, Stanza};
@@ -22,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::Antispam;
 pub use counts::{SenderCounts, SenderKind, Suspicion};
 use table::Table;
+use tokio::time::Instant;
 
 const LOG_RATE: Rate = Rate::per(1, 60, 1);
 
@@ -70,7 +67,7 @@ impl Senders {
             hosts: core.hosts.clone(),
             trust_policy: core.trust_policy.clone(),
             forwarder: core.forwarder.clone(),
-            table: Table::new(Instant::now()),
+            table: Table::new(Instant::now().into_std()),
             logged: KeyedRate::new(&LOG_LINES),
         }
     }
@@ -81,7 +78,7 @@ impl Senders {
         self.count(sender, |counts| counts.add_excess(limit.name));
         let origin = self.trust_policy.origin(sender);
         let logged = &self.logged;
-        if logged.try_spend(origin, LOG_RATE, Instant::now(), 1).is_ok() {
+        if logged.try_spend(origin, LOG_RATE, Instant::now().into_std(), 1).is_ok() {
             tracing::warn!(target: "router", origin, limit = limit.name, "a sender has hit a limit");
         }
     }
@@ -138,7 +135,8 @@ impl Senders {
             Trust::Trusted | Trust::Contact => SenderKind::Trusted,
         };
         let table = &self.table;
-        table.change(self.trust_policy.origin(sender), kind, Instant::now(), |counts| {
+        let now = Instant::now().into_std();
+        table.change(self.trust_policy.origin(sender), kind, now, |counts| {
             counts.vote(sender);
             add(counts);
         });
@@ -160,7 +158,7 @@ impl Senders {
     }
 
     fn own_senders(&self) -> Vec<SenderCounts> {
-        worst(self.table.list(Instant::now()))
+        worst(self.table.list(Instant::now().into_std()))
     }
 }
 

@@ -18,7 +18,6 @@ use std::{
     future::poll_fn,
     sync::Arc,
     task::{Context, Poll},
-    time::Instant,
 };
 
 use jiff::Timestamp;
@@ -89,7 +88,11 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
     // Before the client can go on with another connection.
     if !account.is_anonymous {
         let rates = &stream.server.account_rates;
-        rates.merge(&account.id, stream.timers.rate(), Instant::now());
+        rates.merge(
+            &account.id,
+            stream.timers.rate(),
+            tokio::time::Instant::now().into_std(),
+        );
     }
     stream.flush_once().await;
     let ConnectedStream {
@@ -240,7 +243,7 @@ impl ConnectedStream {
                 match self.connection.poll_read(cx) {
                     Poll::Ready(Ok(())) => {
                         let bytes = self.timers.record_read(&mut *self.connection);
-                        let at = self.connection.last_read().into_std();
+                        let at = self.connection.last_read();
                         self.bound.session.stats.read(bytes, at);
                         continue;
                     }

@@ -1,10 +1,11 @@
 //! XEP-0012: Last Activity. Uptime of the server, and time since an account's last session.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use protocol::{Condition, Element, IqType, Kind, ns};
 use router::{Account, Answer, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait};
+use tokio::time::Instant;
 
 use crate::{
     contact::audience::{is_shown, may_see},

@@ -1,8 +1,6 @@
 //! The shares of strangers: senders without an affiliation who are no contacts. Anybody can subscribe to an open node, and
 //! to some anybody can publish. That must leave room for the owner, for contacts, and for other strangers.
 
-use std::time::Instant;
-
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{
     Condition, ErrorType, StanzaError,
@@ -10,6 +8,7 @@ use protocol::{
 };
 use router::Trust;
 use storage::PubsubChange;
+use tokio::time::Instant;
 
 use crate::{call::Call, node::Node};
 
@@ -150,7 +149,8 @@ impl Call<'_> {
         if !self.trust(node).is_stranger() {
             return true;
         }
-        let spend = |key: &str, rate| self.rates.requests.try_spend(key, rate, Instant::now(), 1).is_ok();
+        let now = Instant::now().into_std();
+        let spend = |key: &str, rate| self.rates.requests.try_spend(key, rate, now, 1).is_ok();
         if !spend(
             &format!("{} {}", node.stored.number(), self.origin()),
             REQUESTS_OF_ORIGIN,
@@ -209,7 +209,7 @@ impl Call<'_> {
     /// Charges a remote stranger for notifications of this size. Clients of this server are slowed down instead.
     pub(crate) fn charge_notifications(&self, node: &Node, bytes: usize) -> Result<(), StanzaError> {
         let rate = &self.rates.notifications;
-        let spend = || rate.try_spend(self.origin(), NOTIFICATION_BYTES, Instant::now(), bytes);
+        let spend = || rate.try_spend(self.origin(), NOTIFICATION_BYTES, Instant::now().into_std(), bytes);
         if self.trust(node) != Trust::RemoteStranger || spend().is_ok() {
             return Ok(());
         }

@@ -3,8 +3,10 @@
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Duration,
 };
+
+use tokio::time::Instant;
 
 /// Counters of one session on this server, since it was bound or moved here.
 #[derive(Debug)]

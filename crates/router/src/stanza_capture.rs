@@ -4,13 +4,14 @@
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::Stanza;
 use storage::{Clock, SystemClock};
+use tokio::time::Instant;
 
 /// Maximum number of recorded stanzas. The oldest are removed first.
 pub const CAPTURED_STANZAS_MAX: usize = 256;

@@ -1,13 +1,11 @@
 //! Suspended sessions: those without a connection, which their clients may still resume (XEP-0198 §5). A login above
 //! the session limit of its account replaces one of them, on any node.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::{Session, SessionEntry, SessionTable, bind::Holder, peers::frame::LongestSuspended};
 

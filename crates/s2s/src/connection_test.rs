@@ -1,9 +1,10 @@
 //! Test of the connection with another server, for operators.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
 use router::RequestError;
+use tokio::time::Instant;
 
 use crate::{Server, links::Pair};
 

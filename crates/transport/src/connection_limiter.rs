@@ -187,7 +187,7 @@ impl ConnectionLimiter {
     /// # Errors
     /// If the address or the server has reached a limit.
     pub fn admit_stream(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
-        let now = Instant::now();
+        let now = tokio::time::Instant::now().into_std();
         let admitted = self.reserve().and_then(|slot| slot.admit(address, now));
         admitted.inspect_err(|refusal| self.refuse(address, *refusal, now))
     }
@@ -293,7 +293,7 @@ impl ConnectionPermit {
     /// # Errors
     /// If that address has reached a limit. The permit still counts for the address before.
     pub fn set_client(&mut self, address: IpAddr) -> Result<(), Refusal> {
-        let (limiter, now) = (&self.slot.limiter, Instant::now());
+        let (limiter, now) = (&self.slot.limiter, tokio::time::Instant::now().into_std());
         let client = limiter.count_client(address, now);
         self.client = client.inspect_err(|refusal| limiter.refuse(address, *refusal, now))?;
         Ok(())

@@ -1,11 +1,11 @@
 //! Storage of all cache entries: on this node alone or in the cluster, and the change from one to the other.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use tokio::sync::watch;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::Definition;
 use crate::lease::ServerId;
@@ -102,7 +102,7 @@ impl CacheBackend {
                 }
                 Route::Later => {
                     let waiting = ready.wait_for(|is_ready| *is_ready);
-                    if timeout_at(deadline.into(), waiting).await.is_err() {
+                    if timeout_at(deadline, waiting).await.is_err() {
                         return Err(ProposeError::Undecided);
                     }
                 }

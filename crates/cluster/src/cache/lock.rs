@@ -1,9 +1,10 @@
 //! The lock behind a claim: one node holds it until it releases it, dies, or the lease of the lock ends.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::definition::micros;
 use super::registry::{ClusteredCache, random_id};

@@ -5,11 +5,11 @@
 //! connections (lease rule 4).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use storage::GroupId;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::driver::Driver;
 use super::effects::group_id;

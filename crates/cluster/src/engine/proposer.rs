@@ -2,13 +2,13 @@
 //! node.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use text::{Text, Translatable, text};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::link::Links;
 use crate::message_kind;
@@ -129,9 +129,9 @@ impl Proposer {
             .into();
         while Instant::now() < deadline {
             let sent = self.send_to_leader(&batch, &body, deadline);
-            if let Ok(Some((index, outcomes))) = timeout_at(deadline.into(), sent).await {
+            if let Ok(Some((index, outcomes))) = timeout_at(deadline, sent).await {
                 let mut applied = self.consensus.applied();
-                let reached = timeout_at(deadline.into(), applied.wait_for(|applied| *applied >= index)).await;
+                let reached = timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await;
                 return reached.is_ok_and(|reached| reached.is_ok()).then_some(outcomes);
             }
             sleep(RETRY_DELAY).await;

@@ -5,13 +5,14 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::connection;
@@ -329,7 +330,7 @@ async fn handle_arrivals(core: Arc<Core>, peer: Arc<Peer>, mut arrivals: mpsc::R
         peer.handled.store(number, Ordering::Release);
         if !is_armed {
             is_armed = true;
-            ack_timer.as_mut().reset(tokio::time::Instant::now() + ACK_DELAY);
+            ack_timer.as_mut().reset(Instant::now() + ACK_DELAY);
         }
         if peer.unacked() >= ACK_MESSAGES {
             peer.writable.notify_one();

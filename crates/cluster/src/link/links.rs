@@ -6,11 +6,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::control::{CallError, Control};
 use super::core::{Core, Random, accept};
@@ -186,7 +187,7 @@ impl Links {
     #[crate::boxed]
     pub async fn call(&self, to: NodeId, kind: u8, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {
         let group = self.core.group();
-        self.control(to)?.call(kind, group, body, deadline.into()).await
+        self.control(to)?.call(kind, group, body, deadline).await
     }
 
     /// Sends a request to a node of any group. For nodes that want to join or need information.
@@ -201,7 +202,7 @@ impl Links {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
-        self.control(to)?.call(kind, None, body, deadline.into()).await
+        self.control(to)?.call(kind, None, body, deadline).await
     }
 
     /// Sends a notification to a node of this node's group, if there is a link. It may get lost.

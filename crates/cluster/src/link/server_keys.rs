@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use storage::Server;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::process_key::KeyHash;
 use super::refused::{RefusedServer, RefusedServers};
@@ -64,7 +65,7 @@ impl ServerKeys {
         // A read that began later has already answered this question.
         if !self.is_known(&key) && last_read.is_none_or(|began| began < asked) {
             if let Some(began) = last_read {
-                tokio::time::sleep_until((began + MIN_READ_INTERVAL).into()).await;
+                tokio::time::sleep_until(began + MIN_READ_INTERVAL).await;
             }
             let began = Instant::now();
             let servers = self.registry.servers().await.map_err(io::Error::other)?;

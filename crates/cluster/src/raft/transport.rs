@@ -1,10 +1,11 @@
 //! Transport for Raft requests: over the links, or over a simulated network in tests.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 
 use crate::link::{CallError, Links};
 use crate::{NodeId, message_kind};

@@ -7,7 +7,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use antispam::MissingAccounts;
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StanzaError};
 use router::{Account, Context, Trust};
 use storage::{AccountId, LogUsage, StorageError};
+use tokio::time::Instant;
 
 use super::parts::{Demand, Part, STORED, holds_much, parts_of_stored};
 use crate::OfflineSettings;

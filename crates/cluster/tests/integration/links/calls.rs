@@ -1,10 +1,9 @@
 //! Requests and notifications.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use cluster::NodeId;
 use cluster::link::{CallError, MAX_BODY_BYTES, Purpose, SendError};
+use tokio::time::Instant;
 
 use crate::links::support::{ANSWER_TOO_LONG, ECHO, FAIL, NEVER, TestGroup, deadline, number, pair};
 
