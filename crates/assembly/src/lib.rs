@@ -21,5 +21,5 @@ use async_recursion::async_recursion as boxed;
 
 pub use background::Background;
 pub use node::{ClusterHost, FailedLogins, ForgetFailures, Node, PendingNode};
-pub use platform::Platform;
+pub use platform::{Platform, PlatformGuard};
 pub use server::{Clients, Federation, Parts, Server};

@@ -1,13 +1,22 @@
 //! What a server takes from its environment.
 
-use std::sync::Arc;
+use std::{cell::Cell, marker::PhantomData, sync::Arc};
 
 use auth::{Authenticator, Random, SystemRandom, TokenPepper};
 use storage::{Clock, Options, Storage, StorageError, SystemClock};
-use tokio::runtime::Handle;
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    time::Instant,
+};
+
+thread_local! {
+    static IS_INSTALLED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The clock, randomness and runtime of a server. Timers, and all tasks outside the cluster engine, use the caller's
 /// tokio runtime.
+///
+/// A substituted platform reaches the whole server only after [`Platform::install_on_this_thread`].
 #[derive(Clone)]
 pub struct Platform {
     /// Wall clock behind [`Storage::clock`]: message IDs, stored times, expiry and logins.
@@ -15,6 +24,7 @@ pub struct Platform {
     /// Source of authentication nonces, salts and tokens.
     pub random: Arc<dyn Random>,
     /// Runtime of the cluster engine. With `None`, it gets dedicated threads, so that load cannot delay its leases.
+    /// An installed platform always uses the caller's runtime.
     pub cluster_runtime: Option<Handle>,
 }
 
@@ -27,6 +37,35 @@ impl Platform {
             random: Arc::new(SystemRandom),
             cluster_runtime: None,
         }
+    }
+
+    /// Substitutes this platform for the operating system in all code on this thread, until the guard is dropped.
+    /// Leases then follow tokio's clock. Only for tests and simulations: install it before starting a server, and keep
+    /// it until the server has stopped.
+    ///
+    /// # Panics
+    /// If this thread already has a platform, or is in a multi-thread runtime, whose tasks would escape it.
+    #[must_use]
+    pub fn install_on_this_thread(&self) -> PlatformGuard {
+        if let Ok(runtime) = Handle::try_current() {
+            assert_single_thread(&runtime);
+        }
+        let was_installed = IS_INSTALLED.replace(true);
+        assert!(!was_installed, "this thread already has a platform");
+
+        storage::substitute_clock(Some(Arc::clone(&self.clock)));
+        cluster::substitute_lease_clock(Some(Instant::now()));
+        PlatformGuard(PhantomData)
+    }
+
+    /// An installed platform keeps the engine on this thread, because the engine and its fence must share a clock.
+    pub(crate) fn engine_runtime(&self) -> Option<Handle> {
+        if !IS_INSTALLED.get() {
+            return self.cluster_runtime.clone();
+        }
+        let runtime = Handle::current();
+        assert_single_thread(&runtime);
+        Some(runtime)
     }
 
     /// Opens the database with this platform's clock.
@@ -56,6 +95,25 @@ impl Platform {
     }
 }
 
+fn assert_single_thread(runtime: &Handle) {
+    assert_eq!(
+        runtime.runtime_flavor(),
+        RuntimeFlavor::CurrentThread,
+        "an installed platform needs a current-thread runtime"
+    );
+}
+
+/// Uninstalls a [`Platform`] when dropped. It cannot leave its thread.
+pub struct PlatformGuard(PhantomData<*const ()>);
+
+impl Drop for PlatformGuard {
+    fn drop(&mut self) {
+        storage::substitute_clock(None);
+        cluster::substitute_lease_clock(None);
+        IS_INSTALLED.set(false);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a failed step ends the test")]
@@ -64,7 +122,9 @@ mod tests {
 
     use cluster::link::LinkSettings;
     use jiff::Timestamp;
+    use protocol::{ns, xep::datetime};
     use setting::Current;
+    use testkit::server::HOST;
 
     use super::*;
     use crate::{Parts, PendingNode, Server};
@@ -121,5 +181,29 @@ mod tests {
 
         node.stop(std::future::pending()).await.unwrap();
         assert!(node.background.tasks.is_empty());
+    }
+
+    #[tokio::test]
+    async fn clients_see_the_installed_clock() {
+        let server = testkit::server::Server::start().await;
+        let mut romeo = server.user("romeo").await;
+        let platform = Platform {
+            clock: Arc::new(Fixed),
+            ..Platform::system()
+        };
+        let guard = platform.install_on_this_thread();
+
+        let answer = romeo.ask("get", Some(HOST), "<time xmlns='urn:xmpp:time'/>").await;
+        let utc = answer.find("time", ns::TIME).unwrap().find("utc", ns::TIME).unwrap();
+        assert_eq!(datetime::parse(&utc.own_text()), Some(NOW));
+
+        drop(guard);
+        assert_ne!(SystemClock.now(), NOW);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    #[should_panic(expected = "needs a current-thread runtime")]
+    async fn platform_cannot_be_installed_where_tasks_change_threads() {
+        let _guard = Platform::system().install_on_this_thread();
     }
 }

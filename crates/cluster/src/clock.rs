@@ -1,11 +1,13 @@
 //! Clocks: the monotonic clock that leases use, which continues while the machine sleeps, and the system time.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::cell::Cell;
 
 use jiff::Timestamp;
 use nix::time::{ClockId, clock_gettime};
+use storage::{Clock, SystemClock};
+use tokio::time::Instant;
 
-use crate::lease::Micros;
+use crate::lease::{Micros, SECOND};
 
 #[cfg(target_os = "linux")]
 const LEASE_CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
@@ -13,12 +15,24 @@ const LEASE_CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(target_os = "macos")]
 const LEASE_CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
 
+thread_local! {
+    static SIMULATED_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Measures leases on this thread with tokio's clock, counted from `origin`; `None` restores the kernel's clock.
+///
+/// Tokio's clock stops during a suspend, so this is only for tests, which call it through `assembly::Platform`. The
+/// engine and all users of its fence must run on this thread.
+pub fn substitute_lease_clock(origin: Option<Instant>) {
+    SIMULATED_SINCE.set(origin);
+}
+
 /// Current time of the monotonic clock, in microseconds since the machine was started.
 #[must_use]
 pub(crate) fn now() -> Micros {
-    #[cfg(test)]
-    if let Some(now) = simulated::now() {
-        return now;
+    if let Some(origin) = SIMULATED_SINCE.get() {
+        // Starts at 1000 s, as if the machine had been running for a while.
+        return 1_000 * SECOND + Micros::try_from(origin.elapsed().as_micros()).expect("tests are short");
     }
     let time = clock_gettime(LEASE_CLOCK).expect("every supported kernel has this clock");
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1_000
@@ -27,8 +41,7 @@ pub(crate) fn now() -> Micros {
 /// System time, in microseconds since 1970, UTC. The system time of other nodes may differ.
 #[must_use]
 pub(crate) fn since_1970() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+    SystemClock.now().as_microsecond()
 }
 
 /// System time, at the precision of the Raft log.
@@ -44,24 +57,28 @@ pub(crate) fn timestamp(micros: i64) -> Timestamp {
 /// Simulated clock for tests, based on tokio's paused time.
 #[cfg(test)]
 pub(crate) mod simulated {
-    use std::cell::Cell;
-
-    use tokio::time::Instant;
-
-    use crate::lease::{Micros, SECOND};
-
-    thread_local! {
-        static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
-    }
-
     /// Switches this thread to the simulated clock.
     pub(crate) fn begin() {
-        BEGAN.set(Some(Instant::now()));
+        super::substitute_lease_clock(Some(tokio::time::Instant::now()));
     }
+}
 
-    pub(super) fn now() -> Option<Micros> {
-        // Starts at 1000 s, as if the machine had been running for a while.
-        let since = BEGAN.get()?.elapsed().as_micros();
-        Some(1_000 * SECOND + Micros::try_from(since).expect("tests are short"))
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn lease_clock_follows_tokio_only_when_substituted() {
+        let before = now();
+        tokio::time::advance(Duration::from_secs(3600)).await;
+        assert!(now() - before < 3600 * SECOND);
+
+        substitute_lease_clock(Some(Instant::now()));
+        let before = now();
+        tokio::time::advance(Duration::from_secs(3600)).await;
+        assert_eq!(now() - before, 3600 * SECOND);
+        substitute_lease_clock(None);
     }
 }

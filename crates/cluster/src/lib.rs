@@ -39,6 +39,7 @@ pub use cache::{
     TableKind, Ttl, WriteResult, tables,
 };
 pub use calls::Targets;
+pub use clock::substitute_lease_clock;
 pub use engine::{
     Cluster, ClusterHandler, ClusterServices, ClusterStatus, Fence, LinkStats, MemberInfo, MemberStatus, Membership,
     Options, ProposeError, StartError,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use protocol::{
     Condition, Element, StanzaError, ns,
     xep::external_services::{Credentials, ExternalService},
 };
 use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use storage::{Clock, SystemClock};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
 
@@ -86,7 +86,7 @@ fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<
         true => SELF_TEST_CREDENTIALS_LIFETIME,
         false => settings.credentials_lifetime,
     };
-    let expires = storage::later(Timestamp::now(), lifetime);
+    let expires = storage::later(SystemClock.now(), lifetime);
     let secret = settings.secret.as_deref()?;
     // COMPAT(coturn, 4.17): refuses user names with a backslash, which escaped JIDs have (XEP-0106).
     Some(Credentials::new(

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use protocol::{Condition, Element, IqType, Kind, ns};
 use router::{Account, Answer, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait};
+use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
 use crate::{
@@ -95,7 +95,7 @@ async fn last_logout(request: &Request, account: &Account) -> Answer {
         return Err(errors::hidden_account(request));
     };
     let left_at = row.last_logout.unwrap_or(row.created_at);
-    let query = seconds(u64::try_from(Timestamp::now().duration_since(left_at).as_secs()).unwrap_or(0));
+    let query = seconds(u64::try_from(SystemClock.now().duration_since(left_at).as_secs()).unwrap_or(0));
     Ok(Some(match row.last_status {
         Some(status) if !status.is_empty() => query.text(status),
         _ => query,

@@ -1,8 +1,8 @@
 //! XEP-0202: Entity Time.
 
-use jiff::Timestamp;
 use protocol::{Element, ns, xep::datetime};
 use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use storage::{Clock, SystemClock};
 
 use crate::errors;
 
@@ -31,7 +31,7 @@ impl Feature for Time {
         Ok(Some(
             Element::new("time", ns::TIME)
                 .child(child("tzo", "+00:00"))
-                .child(child("utc", &datetime::format(Timestamp::now()))),
+                .child(child("utc", &datetime::format(SystemClock.now()))),
         ))
     }
 }

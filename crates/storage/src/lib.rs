@@ -138,7 +138,9 @@ pub use backup::{
 pub use blocking::Blocking;
 pub use blocklist::{Blocklist, BlocklistEntry};
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};
-pub use clock::{Clock, ClockChecks, ClockStatus, Cutoff, ServerClock, SystemClock, days, earlier, later, time};
+pub use clock::{
+    Clock, ClockChecks, ClockStatus, Cutoff, ServerClock, SystemClock, days, earlier, later, substitute_clock, time,
+};
 pub use cluster::{
     Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
     Takeover, TakeoverReason, Versions, server_name,

@@ -10,6 +10,7 @@ mod metadata;
 mod methods;
 mod names;
 mod package;
+mod platform;
 mod run;
 mod sources;
 mod test;

@@ -10,6 +10,7 @@ use crate::layers;
 use crate::metadata::Metadata;
 use crate::methods;
 use crate::names;
+use crate::platform;
 use crate::xeps;
 
 /// Runs every check, also after one has failed; true if all succeed.
@@ -26,6 +27,7 @@ pub(crate) fn verify() -> Result<bool> {
     check("layers", report("layers", &layers::violations(&metadata)))?;
     check("names", report("names", &names::violations()?))?;
     check("methods", report("methods", &methods::violations()?))?;
+    check("platform", report("platform", &platform::violations()?))?;
     check("xeps", report("xeps", &xeps::violations()?))?;
     check("dependencies", dependencies(&metadata))?;
     check("lints", run("lints", &mut lints(&["--locked", "--", "-D", "warnings"])))?;

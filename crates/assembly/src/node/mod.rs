@@ -90,7 +90,7 @@ impl PendingNode {
             caches: server.cache.clone(),
             rpc: self.rpc,
         };
-        let runtime = platform.cluster_runtime.clone();
+        let runtime = platform.engine_runtime();
         let registry = storage.cluster().clone();
         let cluster = Arc::new(Cluster::start_on(runtime, options, self.settings, registry, services).await?);
 

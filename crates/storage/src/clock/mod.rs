@@ -12,7 +12,8 @@ mod checks;
 mod server_clock;
 mod timeline;
 
-use std::sync::LazyLock;
+use std::cell::Cell;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use jiff::Timestamp;
@@ -40,20 +41,43 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// The system clock.
+/// The system clock, unless a test has called [`substitute_clock`] on this thread.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
+        if let Some(now) = with_substitute(Clock::now) {
+            return now;
+        }
         let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         time(i64::try_from(elapsed.as_micros()).unwrap_or(0))
     }
 
     fn monotonic_micros(&self) -> Option<i64> {
         static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        if let Some(micros) = with_substitute(Clock::monotonic_micros) {
+            return micros;
+        }
         Some(i64::try_from(START.elapsed().as_micros()).unwrap_or(i64::MAX))
     }
+}
+
+thread_local! {
+    static SUBSTITUTE: Cell<Option<Arc<dyn Clock>>> = const { Cell::new(None) };
+}
+
+/// Redirects [`SystemClock`] on this thread; `None` restores it. Tests call this through `assembly::Platform`.
+pub fn substitute_clock(clock: Option<Arc<dyn Clock>>) {
+    SUBSTITUTE.set(clock);
+}
+
+/// The slot is empty during the call, so that `SystemClock` as its own substitute does not recurse.
+fn with_substitute<T>(read: impl FnOnce(&(dyn Clock + 'static)) -> T) -> Option<T> {
+    let clock = SUBSTITUTE.try_with(Cell::take).ok().flatten()?;
+    let value = read(&*clock);
+    SUBSTITUTE.set(Some(clock));
+    Some(value)
 }
 
 /// The time for microseconds since 1970, or the nearest one that exists.
