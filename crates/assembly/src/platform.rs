@@ -21,7 +21,7 @@ thread_local! {
 pub struct Platform {
     /// Wall clock behind [`Storage::clock`]: message IDs, stored times, expiry and logins.
     pub clock: Arc<dyn Clock>,
-    /// Source of authentication nonces, salts and tokens.
+    /// Source of IDs, jitter, nonces, salts and tokens.
     pub random: Arc<dyn Random>,
     /// Runtime of the cluster engine. With `None`, it gets dedicated threads, so that load cannot delay its leases.
     /// An installed platform always uses the caller's runtime.
@@ -55,6 +55,8 @@ impl Platform {
 
         storage::substitute_clock(Some(Arc::clone(&self.clock)));
         cluster::substitute_lease_clock(Some(Instant::now()));
+        let random = Arc::clone(&self.random);
+        secure_random::substitute_random(Some(Box::new(move |buffer: &mut [u8]| random.fill(buffer))));
         PlatformGuard(PhantomData)
     }
 
@@ -110,6 +112,7 @@ impl Drop for PlatformGuard {
     fn drop(&mut self) {
         storage::substitute_clock(None);
         cluster::substitute_lease_clock(None);
+        secure_random::substitute_random(None);
         IS_INSTALLED.set(false);
     }
 }
@@ -125,6 +128,7 @@ mod tests {
     use protocol::{ns, xep::datetime};
     use setting::Current;
     use testkit::server::HOST;
+    use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
     use super::*;
     use crate::{Parts, PendingNode, Server};
@@ -205,5 +209,37 @@ mod tests {
     #[should_panic(expected = "needs a current-thread runtime")]
     async fn platform_cannot_be_installed_where_tasks_change_threads() {
         let _guard = Platform::system().install_on_this_thread();
+    }
+
+    #[tokio::test]
+    async fn stream_ids_come_from_the_installed_randomness() {
+        let server = testkit::server::Server::start().await;
+        let platform = Platform {
+            random: Arc::new(Fixed),
+            ..Platform::system()
+        };
+        let guard = platform.install_on_this_thread();
+
+        let socket = tokio::net::TcpStream::connect(server.starttls).await.unwrap();
+        let header = open_stream(socket).await;
+        assert!(header.contains("BwcHBwcHBwcHBwcHBwcHBw"), "{header}");
+        let on_other_thread = std::thread::spawn(secure_random::bytes::<16>).join().unwrap();
+        assert_ne!(on_other_thread, [7; 16]);
+
+        drop(guard);
+        assert_ne!(secure_random::bytes::<16>(), [7; 16]);
+    }
+
+    /// Opens a client stream, and returns the server's response up to its features.
+    async fn open_stream(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> String {
+        let namespaces = "xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'";
+        let header = format!("<stream:stream {namespaces} to='{HOST}' version='1.0'>");
+        socket.write_all(header.as_bytes()).await.unwrap();
+
+        let mut response = String::new();
+        while !response.ends_with("features") {
+            response.push(char::from(socket.read_u8().await.unwrap()));
+        }
+        response
     }
 }

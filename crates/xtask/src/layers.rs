@@ -76,7 +76,7 @@ const POSITIONS: &[(&str, Position)] = &[
 const RESERVED: &[(&str, &[&str])] = &[
     ("config", &["hearth"]),
     ("cli", &["hearth"]),
-    ("getrandom", &["secure_random", "cluster"]),
+    ("getrandom", &["secure_random"]),
     ("metrics", &["monitoring"]),
     ("sqlx", &["storage"]),
     ("instant-acme", &["certificates"]),

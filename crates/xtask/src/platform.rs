@@ -26,6 +26,7 @@ const CRATES: &[&str] = &[
 const BYPASSES: &[(&str, &str, &[&str])] = &[
     ("Timestamp::now", "storage::SystemClock", &[]),
     ("std::time::Instant::now", "tokio::time::Instant", &[]),
+    ("rand::", "secure_random", &["link/authority.rs"]),
     // rustls checks these certificates against the real time.
     (
         "SystemTime::now",
@@ -39,6 +40,7 @@ const SUBSTITUTIONS: &[&str] = &[
     "install_on_this_thread(",
     "substitute_clock(",
     "substitute_lease_clock(",
+    "substitute_random(",
 ];
 
 /// Paths that may call them, besides tests.

@@ -39,7 +39,7 @@ impl MulticastSocket {
             group,
             key: local.beacon_key.clone(),
             beacon: Beacon {
-                sender: getrandom::u64().map_err(io::Error::other)?,
+                sender: u64::from_be_bytes(secure_random::bytes()),
                 addresses: local.addresses.clone(),
             },
         })

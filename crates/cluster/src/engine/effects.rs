@@ -281,6 +281,6 @@ fn lease_millis(driver: &Driver) -> u32 {
 
 fn new_group() -> u128 {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the system's random source works");
+    secure_random::fill(&mut bytes);
     u128::from_be_bytes(bytes)
 }

@@ -32,7 +32,7 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
             return Err(IdentityError::SecretMissing.into());
         }
         let mut candidate = [0; 32];
-        getrandom::fill(&mut candidate).expect("the system's random source works");
+        secure_random::fill(&mut candidate);
         return Ok(SharedKeys {
             authority: None,
             beacon_key: BeaconKey::derive(&registry.announcement_key(&candidate).await?),

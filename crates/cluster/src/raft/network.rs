@@ -131,7 +131,7 @@ impl RaftNetwork<Types> for PeerNetwork {
 impl PeerNetwork {
     /// Sends a snapshot piece by piece, so that a link never holds more than one piece.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<Types>) -> Result<SnapshotResponse<u64>, CallError> {
-        let transfer = getrandom::u64().unwrap_or_default();
+        let transfer = u64::from_be_bytes(secure_random::bytes());
         let mut pieces = 0;
         for piece in snapshot.snapshot.pieces() {
             let (index, bytes) = (pieces, piece.into());
