@@ -7,11 +7,10 @@ use std::{
 
 use limits::{Rate, RateLimit};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::tcp::{OwnedReadHalf, OwnedWriteHalf},
+    io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split},
     time::{sleep, timeout},
 };
-use transport::limit_unsent_bytes;
+use transport::{Socket, limit_unsent_bytes};
 
 use crate::waiting::Client;
 
@@ -25,14 +24,14 @@ pub(crate) async fn run([one, other]: [Client; 2], rate: Rate) {
     let _permits = (one.permit, other.permit);
     limit_unsent_bytes(&one.socket);
     limit_unsent_bytes(&other.socket);
-    let (from_one, to_one) = one.socket.into_split();
-    let (from_other, to_other) = other.socket.into_split();
+    let (from_one, to_one) = split(one.socket);
+    let (from_other, to_other) = split(other.socket);
     let both = async { tokio::try_join!(copy(from_one, to_other, rate), copy(from_other, to_one, rate)) };
     // The clients notice errors themselves, because they know the size of the file.
     let _ = timeout(TRANSFER_MAX, both).await;
 }
 
-async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, rate: Rate) -> io::Result<()> {
+async fn copy(mut from: ReadHalf<Socket>, mut to: WriteHalf<Socket>, rate: Rate) -> io::Result<()> {
     let (mut limit, mut buffer) = (RateLimit::new(rate), vec![0; BUFFER_BYTES]);
     loop {
         let count = from.read(&mut buffer).await?;

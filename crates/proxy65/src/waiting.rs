@@ -6,12 +6,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use transport::ConnectionPermit;
+use transport::{ConnectionPermit, Socket};
 
 /// Connection of a client. The connection limits of the server also limit the number of those that wait.
 pub(crate) struct Client {
-    pub(crate) socket: TcpStream,
+    pub(crate) socket: Socket,
     pub(crate) permit: ConnectionPermit,
 }
 

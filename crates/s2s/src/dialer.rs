@@ -8,10 +8,8 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{
-    net::TcpStream,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
+use transport::Socket;
 
 use crate::dns::Address;
 
@@ -27,7 +25,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Addresses that have not been used yet.
 pub(crate) struct Dialer {
     left: VecDeque<Address>,
-    attempts: FuturesUnordered<BoxFuture<'static, (Address, io::Result<TcpStream>)>>,
+    attempts: FuturesUnordered<BoxFuture<'static, (Address, io::Result<Socket>)>>,
     /// Time from which the next address may be tried.
     next_at: Instant,
     error: Option<String>,
@@ -45,7 +43,7 @@ impl Dialer {
     }
 
     /// Returns the next connection. `None` if no other address answers.
-    pub(crate) async fn next(&mut self) -> Option<(Address, TcpStream)> {
+    pub(crate) async fn next(&mut self) -> Option<(Address, Socket)> {
         loop {
             tokio::select! {
                 biased;
@@ -73,8 +71,8 @@ impl Dialer {
 }
 
 /// Connects to one address.
-pub(crate) async fn connect(address: Address) -> io::Result<TcpStream> {
-    let socket = TcpStream::connect(address.socket).await?;
+pub(crate) async fn connect(address: Address) -> io::Result<Socket> {
+    let socket = Socket::connect(address.socket).await?;
     socket.set_nodelay(true)?;
     // One user can cause connections to many servers that do not read.
     transport::limit_unsent_bytes(&socket);
@@ -83,7 +81,8 @@ pub(crate) async fn connect(address: Address) -> io::Result<TcpStream> {
 }
 
 /// Has the kernel end the connection if its other end is gone. Servers are silent for hours.
-pub(crate) fn detect_dead_peer(socket: &TcpStream) -> io::Result<()> {
+pub(crate) fn detect_dead_peer(socket: &Socket) -> io::Result<()> {
+    let Some(socket) = socket.as_tcp() else { return Ok(()) };
     let options = SockRef::from(socket);
     #[cfg(target_os = "linux")]
     options.set_tcp_user_timeout(Some(DEAD_AFTER))?;

@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use transport::{
     CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate, Io, Listener,
-    ListenerSettings, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
+    ListenerSettings, Socket, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
 };
 
 const TOKIO_RUSTLS: &str = "tokio-rustls";
@@ -71,7 +71,7 @@ async fn serve(uses_tokio_rustls: bool) {
     listener.serve(CancellationToken::new(), echo).await;
 }
 
-async fn echo_unbuffered(tls: TlsServer, socket: TcpStream) {
+async fn echo_unbuffered(tls: TlsServer, socket: Socket) {
     let Ok((mut io, _)) = Box::pin(tls.accept(socket)).await else {
         return;
     };
@@ -86,7 +86,7 @@ async fn echo_unbuffered(tls: TlsServer, socket: TcpStream) {
     }
 }
 
-async fn echo_tokio_rustls(tls: TlsServer, socket: TcpStream) {
+async fn echo_tokio_rustls(tls: TlsServer, socket: Socket) {
     let acceptor = TlsAcceptor::from(tls.config().clone());
     let handshake = Box::pin(acceptor.accept(socket));
     let Ok(mut stream) = handshake.await.map(Box::new) else {

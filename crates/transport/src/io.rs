@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::plain::PlainStream;
+use crate::socket::Socket;
 use crate::tls::{TlsClientStream, TlsStream};
 
 /// Most bytes that are encrypted by one call of [`AsyncWrite`]: a full TLS record.
@@ -32,6 +33,12 @@ pub enum Io {
 
 impl From<TcpStream> for Io {
     fn from(socket: TcpStream) -> Self {
+        Self::from(Socket::Tcp(socket))
+    }
+}
+
+impl From<Socket> for Io {
+    fn from(socket: Socket) -> Self {
         Self::Plain(PlainStream::new(socket))
     }
 }
@@ -136,7 +143,7 @@ impl Io {
     }
 
     /// The underlying socket, for its addresses and options.
-    pub fn socket(&self) -> &TcpStream {
+    pub fn socket(&self) -> &Socket {
         match self {
             Self::Plain(plain) => plain.socket(),
             Self::Tls(tls) => tls.socket(),

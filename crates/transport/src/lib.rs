@@ -7,6 +7,7 @@
 //! Certificates ─────── certificates by domain; can be reloaded without closing connections
 //! TlsServer ────────── TLS handshake with a timeout, on a new socket or after STARTTLS
 //! TlsClient ────────── TLS handshake with another server, which must have a valid certificate
+//! Socket ───────────── a TCP socket, or one of a test's VirtualNetwork
 //! Io ───────────────── a connection with or without TLS, as sessions use it
 //! PublicUrl ────────── address of this server in links
 //! ```
@@ -19,9 +20,11 @@ mod plain;
 mod public_address;
 mod public_url;
 mod settings;
+mod socket;
 mod thread_buffers;
 mod tls;
 mod unsent_bytes;
+mod virtual_network;
 mod write_buffer;
 
 pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
@@ -32,6 +35,7 @@ pub use plain::PlainStream;
 pub use public_address::is_public;
 pub use public_url::PublicUrl;
 pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
+pub use socket::{ListenSocket, Socket};
 pub use tls::{
     CertificateAndKey, CertificateDetails, CertificateError, CertificateFiles, CertificateFolder, CertificateInfo,
     CertificateSubject, Certificates, ChainEnd, ChainError, ChannelBindings, ClientCertificate, InvalidCertificate,
@@ -40,6 +44,9 @@ pub use tls::{
     check_chain, end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
 };
 pub use unsent_bytes::limit_unsent_bytes;
+pub use virtual_network::{
+    IoFuture, VirtualListener, VirtualNetwork, VirtualSocket, installed_network, substitute_network,
+};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&limits::Limit] = &[

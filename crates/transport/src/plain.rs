@@ -5,33 +5,33 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
+use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
 /// A socket and the bytes that it has not accepted yet.
 #[derive(Debug)]
 pub struct PlainStream {
-    socket: TcpStream,
+    socket: Socket,
     unsent: WriteBuffer,
 }
 
 impl PlainStream {
     /// Wraps a socket. Earlier writes to it must be complete.
-    pub fn new(socket: TcpStream) -> Self {
+    pub fn new(socket: Socket) -> Self {
         Self {
             socket,
             unsent: WriteBuffer::default(),
         }
     }
 
-    pub(crate) fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &Socket {
         &self.socket
     }
 
     /// The plain socket, or `None` while bytes wait to be written.
-    pub(crate) fn into_socket(self) -> Option<TcpStream> {
+    pub(crate) fn into_socket(self) -> Option<Socket> {
         self.unsent.is_empty().then_some(self.socket)
     }
 

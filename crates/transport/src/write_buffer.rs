@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::AsyncWrite;
-use tokio::net::TcpStream;
+
+use crate::socket::Socket;
 
 /// Unsent bytes. Almost always empty, and then without allocated memory.
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ impl WriteBuffer {
 
     /// Writes older bytes first, then these, as far as the socket accepts them now, and keeps the rest. One system
     /// call.
-    pub(crate) fn send(&mut self, socket: &TcpStream, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn send(&mut self, socket: &Socket, bytes: &[u8]) -> io::Result<()> {
         if self.is_empty() {
             let written = write(socket, bytes)?;
             self.push(&bytes[written..]);
@@ -48,7 +49,7 @@ impl WriteBuffer {
         Ok(())
     }
 
-    pub(crate) fn poll_drain(&mut self, socket: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_drain(&mut self, socket: &mut Socket, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.is_empty() {
             let written = ready!(Pin::new(&mut *socket).poll_write(cx, &self.bytes[self.sent..]))?;
             if written == 0 {
@@ -62,7 +63,7 @@ impl WriteBuffer {
 }
 
 /// Writes as much as the socket accepts now and returns the number of bytes.
-fn write(socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+fn write(socket: &Socket, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {
         match socket.try_write(&bytes[written..]) {

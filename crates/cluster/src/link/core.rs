@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use transport::{ListenSocket, Socket};
 
 use super::connection;
 use super::control::Control;
@@ -228,7 +228,7 @@ impl Core {
 
 /// Accepts connections until the links stop. Each handshake runs in a task of its own, so that no node waits for a
 /// stranger.
-pub(crate) async fn accept(core: Arc<Core>, listener: TcpListener) {
+pub(crate) async fn accept(core: Arc<Core>, listener: ListenSocket) {
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -256,7 +256,7 @@ fn is_shortage(error: &io::Error) -> bool {
     )
 }
 
-async fn handle_incoming(core: Arc<Core>, stream: TcpStream, address: IpAddr, slot: PendingSlot) {
+async fn handle_incoming(core: Arc<Core>, stream: Socket, address: IpAddr, slot: PendingSlot) {
     let handshake = tokio::select! {
         handshake = answer(&core, stream) => handshake,
         () = core.stop.cancelled() => return,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
 use tokio::io::{ReadHalf, WriteHalf, split};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::core::Core;
@@ -71,10 +70,12 @@ pub(crate) async fn call(
     to: Option<NodeId>,
 ) -> Result<HandshakeDone, HandshakeError> {
     let calling = async {
-        let stream = TcpStream::connect(address).await.map_err(|error| match error.kind() {
-            io::ErrorKind::ConnectionRefused => HandshakeError::ConnectionRefused,
-            _ => HandshakeError::Failed(error),
-        })?;
+        let stream = transport::Socket::connect(address)
+            .await
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::ConnectionRefused => HandshakeError::ConnectionRefused,
+                _ => HandshakeError::Failed(error),
+            })?;
         set_socket_options(&stream)?;
         let connector = TlsConnector::from(Arc::clone(&core.identity.tls_configs().client));
         let stream = connector.connect(common_name(), Socket::new(stream)).await?;
@@ -90,7 +91,8 @@ pub(crate) async fn call(
 
 /// Sends data at once, and retransmits lost packets every 200 ms. With growing intervals a node could be declared dead
 /// although the network works again.
-fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+fn set_socket_options(stream: &transport::Socket) -> io::Result<()> {
+    let Some(stream) = stream.as_tcp() else { return Ok(()) };
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(stream).set_tcp_thin_linear_timeouts(true)?;
     stream.set_nodelay(true)
@@ -123,7 +125,7 @@ async fn exchange_hellos(
 
 /// Answers a handshake: reads the caller's `Hello` and sends ours. The caller of this function still has to send the
 /// decision.
-pub(crate) async fn answer(core: &Core, stream: TcpStream) -> Result<HandshakeDone, HandshakeError> {
+pub(crate) async fn answer(core: &Core, stream: transport::Socket) -> Result<HandshakeDone, HandshakeError> {
     let answering = async {
         set_socket_options(&stream)?;
         let acceptor = TlsAcceptor::from(Arc::clone(&core.identity.tls_configs().server));

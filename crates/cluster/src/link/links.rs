@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
+use transport::ListenSocket;
 
 use super::control::{CallError, Control};
 use super::core::{Core, Random, accept};
@@ -95,11 +95,10 @@ impl Links {
         random: Random,
     ) -> io::Result<Self> {
         let _inside = runtime.enter();
-        let listeners = port.listeners()?.into_iter().map(TcpListener::from_std);
-        let listeners = listeners.collect::<io::Result<Vec<_>>>()?;
+        let listeners = port.listeners()?;
         let addresses = listeners
             .iter()
-            .map(TcpListener::local_addr)
+            .map(ListenSocket::local_addr)
             .collect::<io::Result<_>>()?;
         let core = Arc::new(Core::new(identity, settings, receiver, runtime.clone(), random));
         for listener in listeners {

@@ -9,6 +9,7 @@ use foldhash::fast::RandomState;
 use nix::ifaddrs::getifaddrs;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
+use transport::{ListenSocket, VirtualListener, VirtualNetwork};
 
 use super::settings::LinkSettings;
 
@@ -22,7 +23,13 @@ const BACKLOG: i32 = 1024;
 /// The open cluster port. It stays open over all incarnations of the process, because a refused connection proves that
 /// the process is gone.
 #[derive(Debug)]
-pub struct Port(Vec<TcpListener>);
+pub struct Port(Sockets);
+
+#[derive(Debug)]
+enum Sockets {
+    Tcp(Vec<TcpListener>),
+    Virtual(Arc<dyn VirtualListener>),
+}
 
 impl Port {
     /// Listens on all addresses in the settings, at the first port that is free on each of them.
@@ -30,7 +37,11 @@ impl Port {
     /// # Errors
     /// No port is free, or an address is not one of this machine.
     pub fn open(settings: &LinkSettings) -> io::Result<Self> {
-        bind(settings).map(Self)
+        let sockets = match transport::installed_network() {
+            Some(network) => Sockets::Virtual(bind_virtual(&*network, settings)?),
+            None => Sockets::Tcp(bind(settings)?),
+        };
+        Ok(Self(sockets))
     }
 
     /// Returns the addresses that it listens on.
@@ -38,13 +49,35 @@ impl Port {
     /// # Errors
     /// The operating system does not tell the address of a socket.
     pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        self.0.iter().map(TcpListener::local_addr).collect()
+        match &self.0 {
+            Sockets::Tcp(listeners) => listeners.iter().map(TcpListener::local_addr).collect(),
+            Sockets::Virtual(listener) => Ok(vec![listener.local_addr()]),
+        }
     }
 
-    /// Returns the listeners for one incarnation.
-    pub(crate) fn listeners(&self) -> io::Result<Vec<TcpListener>> {
-        self.0.iter().map(TcpListener::try_clone).collect()
+    /// Returns the listeners for one incarnation, registered with the current runtime.
+    pub(crate) fn listeners(&self) -> io::Result<Vec<ListenSocket>> {
+        match &self.0 {
+            Sockets::Tcp(listeners) => listeners.iter().map(register).collect(),
+            Sockets::Virtual(listener) => Ok(vec![ListenSocket::Virtual(Arc::clone(listener))]),
+        }
     }
+}
+
+fn register(listener: &TcpListener) -> io::Result<ListenSocket> {
+    tokio::net::TcpListener::from_std(listener.try_clone()?).map(ListenSocket::Tcp)
+}
+
+/// A virtual network has no interfaces to match, so this binds the wildcard address.
+fn bind_virtual(network: &dyn VirtualNetwork, settings: &LinkSettings) -> io::Result<Arc<dyn VirtualListener>> {
+    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    for port in settings.ports.clone() {
+        match network.listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))) {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 fn bind(settings: &LinkSettings) -> io::Result<Vec<TcpListener>> {

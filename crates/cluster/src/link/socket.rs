@@ -9,21 +9,24 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// A TCP connection.
-pub(crate) struct Socket(Option<TcpStream>);
+pub(crate) struct Socket(Option<transport::Socket>);
 
 impl Socket {
-    pub(crate) fn new(stream: TcpStream) -> Self {
+    pub(crate) fn new(stream: transport::Socket) -> Self {
         Self(Some(stream))
     }
 
     /// Moves the socket to the current runtime. After an error the connection is lost.
     pub(crate) fn move_to_current_runtime(&mut self) -> io::Result<()> {
         let stream = self.0.take().ok_or(io::ErrorKind::NotConnected)?;
-        self.0 = Some(TcpStream::from_std(stream.into_std()?)?);
+        self.0 = Some(match stream {
+            transport::Socket::Tcp(tcp) => transport::Socket::Tcp(TcpStream::from_std(tcp.into_std()?)?),
+            other @ transport::Socket::Virtual(_) => other,
+        });
         Ok(())
     }
 
-    fn stream(self: Pin<&mut Self>) -> io::Result<Pin<&mut TcpStream>> {
+    fn stream(self: Pin<&mut Self>) -> io::Result<Pin<&mut transport::Socket>> {
         let stream = self.get_mut().0.as_mut();
         Ok(Pin::new(stream.ok_or(io::ErrorKind::NotConnected)?))
     }

@@ -9,8 +9,7 @@ use protocol::{
     xep::dialback::{Dialback, Domains, Outcome},
 };
 use stream::{Connection, ConnectionError, SocketConnection};
-use tokio::net::TcpStream;
-use transport::{Io, TlsTarget};
+use transport::{Io, Socket, TlsTarget};
 
 use super::{is_offered, open::OutgoingStream, sent::SAFE_BYTES};
 use crate::{Proof, Server, failure::Failure, links::Pair};
@@ -68,7 +67,7 @@ impl<'a> Negotiation<'a> {
     /// Opens a stream that the other server accepts stanzas on.
     pub(super) async fn open_for_stanzas(
         &mut self,
-        socket: TcpStream,
+        socket: Socket,
         is_direct_tls: bool,
     ) -> Result<OutgoingStream, Failure> {
         let mut stream = self.begin(socket, is_direct_tls).await?;
@@ -90,7 +89,7 @@ impl<'a> Negotiation<'a> {
     }
 
     /// Opens a stream up to its features, and encrypts it.
-    pub(crate) async fn begin(&self, socket: TcpStream, is_direct_tls: bool) -> Result<BegunStream, Failure> {
+    pub(crate) async fn begin(&self, socket: Socket, is_direct_tls: bool) -> Result<BegunStream, Failure> {
         if is_direct_tls {
             let io = self.encrypt(socket.into(), Some(ALPN)).await?;
             return self.begin_on(io, true).await;

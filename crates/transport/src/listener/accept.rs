@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::errno::Errno;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Accepted, Explain, Listener, proxy};
 use crate::connection_limiter::{Refusal, Slot};
+use crate::socket::{ListenSocket, Socket};
 
 /// Delay after the first accept that failed for lack of descriptors or memory; doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
@@ -62,7 +62,7 @@ impl AcceptLoop {
         }
     }
 
-    fn on_accepted(&self, socket: TcpStream, peer: SocketAddr) {
+    fn on_accepted(&self, socket: Socket, peer: SocketAddr) {
         let slot = match self.listener.limiter.reserve() {
             Ok(slot) => slot,
             Err(refusal) => {
@@ -151,7 +151,10 @@ impl AcceptLoop {
     }
 
     fn accept_now(&self) -> io::Result<(socket2::Socket, SocketAddr)> {
-        let (socket, peer) = socket2::SockRef::from(&self.listener.socket).accept()?;
+        let ListenSocket::Tcp(listener) = &self.listener.socket else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        let (socket, peer) = socket2::SockRef::from(listener).accept()?;
         let peer = peer.as_socket().ok_or(io::ErrorKind::InvalidData)?;
         Ok((socket, peer))
     }
@@ -168,7 +171,7 @@ impl AcceptLoop {
 
 /// A connection that has a slot, but is not counted for its address yet.
 struct Unadmitted {
-    socket: TcpStream,
+    socket: Socket,
     peer: SocketAddr,
     slot: Slot,
     explain: Option<Explain>,
@@ -192,10 +195,14 @@ impl Unadmitted {
 }
 
 /// Tells a client why it is refused, without waiting for it. A blocked network learns nothing.
-fn send_reason(socket: &TcpStream, explain: Option<Explain>, refusal: Refusal) {
+fn send_reason(socket: &Socket, explain: Option<Explain>, refusal: Refusal) {
     if let Some(explain) = explain.filter(|_| refusal != Refusal::Blocked) {
         // The buffer of a new socket has room. If the client is gone, nobody needs the reason.
-        let _ = socket2::SockRef::from(socket).send(explain(refusal).as_bytes());
+        let reason = explain(refusal);
+        let _ = match socket {
+            Socket::Tcp(socket) => socket2::SockRef::from(socket).send(reason.as_bytes()),
+            Socket::Virtual(socket) => socket.try_write(reason.as_bytes()),
+        };
     }
 }
 

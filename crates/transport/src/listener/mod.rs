@@ -7,18 +7,19 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::net::TcpStream;
+use socket2::{Domain, Protocol, SockRef, Type};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
 use crate::settings::ListenerSettings;
+use crate::socket::{ListenSocket, Socket};
+use crate::virtual_network::installed_network;
 
 /// An accepted connection within the limits.
 #[derive(Debug)]
 pub struct Accepted {
     /// The socket, with `TCP_NODELAY` set. Nothing has been read from it except a load balancer's header.
-    pub socket: TcpStream,
+    pub socket: Socket,
     /// Address of the client; behind a listed load balancer, the one from the PROXY header.
     pub peer: SocketAddr,
     /// Local address of the connection.
@@ -58,7 +59,7 @@ impl BindError {
 /// A bound socket that is not being served yet.
 #[derive(Debug)]
 pub struct Listener {
-    socket: tokio::net::TcpListener,
+    socket: ListenSocket,
     local: SocketAddr,
     settings: Arc<ListenerSettings>,
     limiter: Arc<ConnectionLimiter>,
@@ -80,7 +81,11 @@ impl Listener {
         settings: ListenerSettings,
         limiter: Arc<ConnectionLimiter>,
     ) -> Result<Self, BindError> {
-        let socket = listening(address, settings.backlog).map_err(|error| BindError::new(address, error))?;
+        let socket = match installed_network() {
+            Some(network) => network.listen(address).map(ListenSocket::Virtual),
+            None => listening(address, settings.backlog).map(ListenSocket::Tcp),
+        };
+        let socket = socket.map_err(|error| BindError::new(address, error))?;
         let local = socket.local_addr().map_err(|error| BindError::new(address, error))?;
         Ok(Self {
             socket,
@@ -97,7 +102,9 @@ impl Listener {
     /// The operating system refuses the size of the backlog. The settings stay as they were.
     pub fn configure(&mut self, settings: ListenerSettings) -> io::Result<()> {
         // Linux allows this on a listening socket: it changes the size of the backlog.
-        SockRef::from(&self.socket).listen(i32::from(settings.backlog))?;
+        if let ListenSocket::Tcp(socket) = &self.socket {
+            SockRef::from(socket).listen(i32::from(settings.backlog))?;
+        }
         self.settings = Arc::new(settings);
         Ok(())
     }
@@ -133,7 +140,7 @@ pub fn bind_unlimited(address: SocketAddr) -> Result<tokio::net::TcpListener, Bi
 }
 
 fn listening(address: SocketAddr, backlog: u16) -> io::Result<tokio::net::TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }

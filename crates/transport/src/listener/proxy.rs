@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
+
+use crate::socket::Socket;
 
 /// First bytes of a version 2 header. No text protocol begins with them.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
@@ -28,7 +29,7 @@ pub(super) enum ProxyError {
 }
 
 /// Reads the header and not a byte more. `None`: the connection is the load balancer's own, as in a health check.
-pub(super) async fn read(socket: &mut TcpStream) -> Result<Option<SocketAddr>, ProxyError> {
+pub(super) async fn read(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyError> {
     // No header of either version is shorter, so these twelve bytes never belong to the client.
     let mut start = [0; SIGNATURE.len()];
     socket.read_exact(&mut start).await?;
@@ -41,7 +42,7 @@ pub(super) async fn read(socket: &mut TcpStream) -> Result<Option<SocketAddr>, P
     Err(ProxyError::NotProxy)
 }
 
-async fn read_line(socket: &mut TcpStream, start: [u8; 12]) -> Result<Option<SocketAddr>, ProxyError> {
+async fn read_line(socket: &mut Socket, start: [u8; 12]) -> Result<Option<SocketAddr>, ProxyError> {
     let mut line = [0; LONGEST_LINE];
     line[..start.len()].copy_from_slice(&start);
     let mut length = start.len();
@@ -58,7 +59,7 @@ async fn read_line(socket: &mut TcpStream, start: [u8; 12]) -> Result<Option<Soc
     parse_line(&line[..length])
 }
 
-async fn read_binary(socket: &mut TcpStream) -> Result<Option<SocketAddr>, ProxyError> {
+async fn read_binary(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyError> {
     let mut fixed = [0; 4];
     socket.read_exact(&mut fixed).await?;
     let [command, family, high, low] = fixed;

@@ -7,7 +7,6 @@ use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ClientConnection, ProtocolVersion, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::certificate_info::CertificateInfo;
@@ -21,6 +20,7 @@ use super::tls_info::{ChannelBindings, TlsInfo};
 use super::trust::TrustAnchors;
 use crate::io::Io;
 use crate::settings::TlsVersion;
+use crate::socket::Socket;
 
 /// Exporter label of `tls-exporter` (RFC 9266 §2).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
@@ -106,7 +106,7 @@ impl TlsClient {
     /// # Errors
     /// The handshake fails or takes too long: see [`TlsError`]. [`TlsError::Protocol`] also if the target's domain is
     /// no DNS name.
-    pub async fn connect(&self, socket: TcpStream, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
+    pub async fn connect(&self, socket: impl Into<Socket>, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         let name = ServerName::try_from(ascii(target.domain))
             .map_err(|_| TlsError::Protocol(rustls::Error::General("the server's name is not a domain".to_owned())))?;
         let mut config = self.config.clone();
@@ -116,7 +116,7 @@ impl TlsClient {
         let alpn = target.alpn.map(|alpn| alpn.as_bytes().to_vec());
         config.alpn_protocols = alpn.into_iter().collect();
 
-        let handshake = Box::pin(TlsClientStream::connect(socket, config, name.clone()));
+        let handshake = Box::pin(TlsClientStream::connect(socket.into(), config, name.clone()));
         let stream = timeout(self.handshake_timeout, handshake)
             .await
             .map_err(|_| TlsError::Timeout)??;

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, Waker, ready};
 use rustls::{ClientConfig, ClientConnection};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client};
 
 use super::server::TlsError;
+use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
@@ -24,7 +24,7 @@ pub struct TlsClientStream(client::TlsStream<BufferedSocket>);
 
 impl TlsClientStream {
     pub(super) async fn connect(
-        socket: TcpStream,
+        socket: Socket,
         config: ClientConfig,
         name: ServerName<'static>,
     ) -> Result<Box<Self>, TlsError> {
@@ -47,7 +47,7 @@ impl TlsClientStream {
         }
     }
 
-    pub(crate) fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &Socket {
         &self.0.get_ref().0.tcp
     }
 
@@ -149,7 +149,7 @@ fn handshake_error(error: io::Error) -> TlsError {
 /// A socket that buffers all writes until it is flushed. Callers apply backpressure through `Io::pending`.
 #[derive(Debug)]
 struct BufferedSocket {
-    tcp: TcpStream,
+    tcp: Socket,
     unsent: WriteBuffer,
     /// Bytes that the server may still send. `None` after the handshake.
     handshake_budget: Option<usize>,

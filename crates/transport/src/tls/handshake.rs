@@ -6,7 +6,6 @@ use std::task::{Context, Poll, ready};
 use rustls::ProtocolVersion;
 use rustls::server::ServerConfig;
 use rustls_pki_types::UnixTime;
-use tokio::net::TcpStream;
 
 use super::client_verifier::ClientVerifier;
 use super::exporter;
@@ -15,6 +14,7 @@ use super::server::TlsError;
 use super::stream::TlsStream;
 use super::tls_info::{ChannelBindings, TlsInfo};
 use crate::settings::TlsVersion;
+use crate::socket::Socket;
 
 /// Most bytes accepted from a client during a handshake. A hello has at most 2 KiB and a certificate chain seldom 8.
 /// rustls would buffer up to 64 KiB for each message.
@@ -29,7 +29,7 @@ pub(super) struct Handshake {
 }
 
 impl Handshake {
-    pub(super) fn new(socket: TcpStream, config: Arc<ServerConfig>, host: Option<&str>) -> Result<Self, rustls::Error> {
+    pub(super) fn new(socket: Socket, config: Arc<ServerConfig>, host: Option<&str>) -> Result<Self, rustls::Error> {
         let notes = Notes {
             expected_host: host.map(str::to_owned),
             ..Notes::default()

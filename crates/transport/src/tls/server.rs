@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::server::ServerConfig;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::certificates::Certificates;
@@ -18,6 +17,7 @@ use super::tls_info::TlsInfo;
 use super::trust::TrustAnchors;
 use crate::io::Io;
 use crate::settings::TlsSettings;
+use crate::socket::Socket;
 
 /// Reason for a failed TLS handshake.
 #[derive(Debug, thiserror::Error)]
@@ -112,8 +112,8 @@ impl TlsServer {
     ///
     /// # Errors
     /// The handshake fails or takes too long: see [`TlsError`].
-    pub async fn accept(&self, socket: TcpStream) -> Result<(Io, TlsInfo), TlsError> {
-        counted(self.handshake(socket, None).await)
+    pub async fn accept(&self, socket: impl Into<Socket>) -> Result<(Io, TlsInfo), TlsError> {
+        counted(self.handshake(socket.into(), None).await)
     }
 
     /// STARTTLS. Call it after `<proceed/>` was sent and drained.
@@ -133,7 +133,7 @@ impl TlsServer {
         }
     }
 
-    async fn handshake(&self, socket: TcpStream, host: Option<&str>) -> Result<(Io, TlsInfo), TlsError> {
+    async fn handshake(&self, socket: Socket, host: Option<&str>) -> Result<(Io, TlsInfo), TlsError> {
         let mut handshake = Handshake::new(socket, Arc::clone(&self.config), host).map_err(TlsError::Protocol)?;
         let done = poll_fn(|cx| handshake.poll(cx));
         timeout(self.timeout, done).await.map_err(|_| TlsError::Timeout)??;
@@ -143,7 +143,7 @@ impl TlsServer {
 }
 
 /// Returns the socket for a handshake after `<starttls/>`, if nothing is left to read or to write.
-pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<TcpStream, TlsError> {
+pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
     if !unread.is_empty() {
         return Err(TlsError::Pipelined);
     }

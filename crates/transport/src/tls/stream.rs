@@ -14,9 +14,9 @@ use bytes::{Buf, BytesMut};
 use rustls::server::{ServerConfig, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, UnbufferedStatus};
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::encrypt::queue_record;
+use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
@@ -30,7 +30,7 @@ const READ_BYTES_MIN: usize = 4 << 10;
 
 /// A TLS connection.
 pub struct TlsStream {
-    pub(super) socket: TcpStream,
+    pub(super) socket: Socket,
     pub(super) session: UnbufferedServerConnection,
     /// Beginning of a record whose end has not arrived yet.
     pub(super) unfinished: Vec<u8>,
@@ -50,7 +50,7 @@ pub(super) enum Failure {
 }
 
 impl TlsStream {
-    pub(super) fn new(socket: TcpStream, config: Arc<ServerConfig>) -> Result<Self, rustls::Error> {
+    pub(super) fn new(socket: Socket, config: Arc<ServerConfig>) -> Result<Self, rustls::Error> {
         Ok(Self {
             socket,
             session: UnbufferedServerConnection::new(config)?,
@@ -63,7 +63,7 @@ impl TlsStream {
         })
     }
 
-    pub(crate) fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &Socket {
         &self.socket
     }
 

@@ -138,7 +138,7 @@ async fn stopped_listener_frees_its_port_and_keeps_its_connections() {
     });
     let client = TcpStream::connect(address).await.unwrap();
     let connection = in_time(accepted.recv()).await.unwrap();
-    assert!(connection.socket.nodelay().unwrap());
+    assert!(connection.socket.as_tcp().unwrap().nodelay().unwrap());
     drop(stop);
     // The accept loop has ended, and with it the sender.
     assert!(in_time(accepted.recv()).await.is_none());
