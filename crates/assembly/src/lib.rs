@@ -1,11 +1,12 @@
 //! The one assembly of an XMPP server, shared by the binary, the tests and the fuzzer.
 //!
-//! 1. A [`Platform`] supplies the clock, randomness and runtime. It opens the database and creates the authenticator.
+//! 1. A [`Platform`] supplies the clock, randomness, network and runtime. It opens the database and creates the
+//!    authenticator.
 //! 2. [`Server::assemble`] wires the router, the features and the optional subsystems of its [`Parts`].
 //! 3. [`PendingNode`] connects the server to the cluster, and lets the caller add RPC handlers.
 //! 4. A [`Node`] serves the listeners that it is given, runs the background tasks, and stops in order.
 //!
-//! A caller with its own network stops after step 2. It passes client connections to
+//! A caller without sockets stops after step 2. It passes client connections to
 //! [`c2s::Server::serve_connection`], and other nodes to [`router::Router::join`].
 //!
 //! This crate reads no configuration and touches no process state, so a process can hold many servers. It must not

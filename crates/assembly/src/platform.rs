@@ -8,13 +8,14 @@ use tokio::{
     runtime::{Handle, RuntimeFlavor},
     time::Instant,
 };
+use transport::VirtualNetwork;
 
 thread_local! {
     static IS_INSTALLED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The clock, randomness and runtime of a server. Timers, and all tasks outside the cluster engine, use the caller's
-/// tokio runtime.
+/// The clock, randomness, network and runtime of a server. Timers, and all tasks outside the cluster engine, use the
+/// caller's tokio runtime.
 ///
 /// A substituted platform reaches the whole server only after [`Platform::install_on_this_thread`].
 #[derive(Clone)]
@@ -23,18 +24,21 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Source of IDs, jitter, nonces, salts and tokens.
     pub random: Arc<dyn Random>,
+    /// Replaces TCP for listeners, s2s and cluster links once the platform is installed.
+    pub network: Option<Arc<dyn VirtualNetwork>>,
     /// Runtime of the cluster engine. With `None`, it gets dedicated threads, so that load cannot delay its leases.
     /// An installed platform always uses the caller's runtime.
     pub cluster_runtime: Option<Handle>,
 }
 
 impl Platform {
-    /// The operating system's clock, randomness and threads.
+    /// The operating system's clock, randomness, network and threads.
     #[must_use]
     pub fn system() -> Self {
         Self {
             clock: Arc::new(SystemClock),
             random: Arc::new(SystemRandom),
+            network: None,
             cluster_runtime: None,
         }
     }
@@ -57,12 +61,14 @@ impl Platform {
         cluster::substitute_lease_clock(Some(Instant::now()));
         let random = Arc::clone(&self.random);
         secure_random::substitute_random(Some(Box::new(move |buffer: &mut [u8]| random.fill(buffer))));
+        transport::substitute_network(self.network.clone());
         PlatformGuard(PhantomData)
     }
 
     /// An installed platform keeps the engine on this thread, because the engine and its fence must share a clock.
     pub(crate) fn engine_runtime(&self) -> Option<Handle> {
         if !IS_INSTALLED.get() {
+            assert!(self.network.is_none(), "a virtual network needs an installed platform");
             return self.cluster_runtime.clone();
         }
         let runtime = Handle::current();
@@ -113,6 +119,7 @@ impl Drop for PlatformGuard {
         storage::substitute_clock(None);
         cluster::substitute_lease_clock(None);
         secure_random::substitute_random(None);
+        transport::substitute_network(None);
         IS_INSTALLED.set(false);
     }
 }
@@ -127,7 +134,7 @@ mod tests {
     use jiff::Timestamp;
     use protocol::{ns, xep::datetime};
     use setting::Current;
-    use testkit::server::HOST;
+    use testkit::{server::HOST, virtual_network::LocalNetwork};
     use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
     use super::*;
@@ -154,6 +161,7 @@ mod tests {
         let platform = Platform {
             clock: Arc::new(Fixed),
             random: Arc::new(Fixed),
+            network: None,
             cluster_runtime: Some(Handle::current()),
         };
         let storage = platform.open_storage(&Options::new("sqlite::memory:")).await.unwrap();
@@ -228,6 +236,23 @@ mod tests {
 
         drop(guard);
         assert_ne!(secure_random::bytes::<16>(), [7; 16]);
+    }
+
+    #[tokio::test]
+    async fn clients_connect_through_the_installed_network() {
+        let network: Arc<dyn VirtualNetwork> = Arc::new(LocalNetwork::default());
+        let platform = Platform {
+            network: Some(Arc::clone(&network)),
+            ..Platform::system()
+        };
+        let guard = platform.install_on_this_thread();
+        let server = testkit::server::Server::start().await;
+
+        let socket = network.connect(server.starttls).await.unwrap();
+        assert!(open_stream(socket).await.contains(HOST));
+
+        drop(guard);
+        assert!(transport::installed_network().is_none());
     }
 
     /// Opens a client stream, and returns the server's response up to its features.

@@ -93,9 +93,11 @@ pub(crate) fn detect_dead_peer(socket: &Socket) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::net::SocketAddr;
+    use std::{net::SocketAddr, sync::Arc};
 
+    use testkit::virtual_network::LocalNetwork;
     use tokio::net::TcpListener;
+    use transport::VirtualNetwork;
 
     use super::*;
 
@@ -127,5 +129,16 @@ mod tests {
         assert_eq!(reached, [first, second]);
         assert!(dialer.last_error().starts_with(&dead.socket.to_string()));
         assert!(Dialer::new(Vec::new()).next().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn dialer_uses_the_installed_network() {
+        let network = LocalNetwork::default();
+        let remote = network.listen("192.0.2.1:5269".parse().unwrap()).unwrap();
+        transport::substitute_network(Some(Arc::new(network)));
+
+        let (_, socket) = Dialer::new(vec![address(remote.local_addr())]).next().await.unwrap();
+        assert!(socket.as_tcp().is_none());
+        transport::substitute_network(None);
     }
 }

@@ -25,6 +25,7 @@ pub mod test_servers;
 pub mod tokens;
 pub mod traces;
 pub mod uploads;
+pub mod virtual_network;
 pub mod wait;
 pub mod web_client;
 pub mod wire;

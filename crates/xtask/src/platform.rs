@@ -27,6 +27,8 @@ const BYPASSES: &[(&str, &str, &[&str])] = &[
     ("Timestamp::now", "storage::SystemClock", &[]),
     ("std::time::Instant::now", "tokio::time::Instant", &[]),
     ("rand::", "secure_random", &["link/authority.rs"]),
+    ("TcpStream::connect", "transport::Socket::connect", &[]),
+    ("TcpListener::bind", "transport::Listener::bind", &[]),
     // rustls checks these certificates against the real time.
     (
         "SystemTime::now",
@@ -41,6 +43,7 @@ const SUBSTITUTIONS: &[&str] = &[
     "substitute_clock(",
     "substitute_lease_clock(",
     "substitute_random(",
+    "substitute_network(",
 ];
 
 /// Paths that may call them, besides tests.

@@ -1,9 +1,13 @@
 //! Requests and notifications.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use cluster::NodeId;
 use cluster::link::{CallError, MAX_BODY_BYTES, Purpose, SendError};
+use testkit::virtual_network::LocalNetwork;
 use tokio::time::Instant;
+use transport::VirtualNetwork;
 
 use crate::links::support::{ANSWER_TOO_LONG, ECHO, FAIL, NEVER, TestGroup, deadline, number, pair};
 
@@ -98,4 +102,17 @@ async fn a_node_handles_a_limited_number_of_requests_of_a_peer_at_a_time() {
         }
     };
     futures_util::future::select(std::pin::pin!(calls), std::pin::pin!(others)).await;
+}
+
+#[tokio::test]
+async fn links_use_the_installed_network() {
+    let network: Arc<dyn VirtualNetwork> = Arc::new(LocalNetwork::default());
+    transport::substitute_network(Some(Arc::clone(&network)));
+    let group = TestGroup::new();
+    let (one, two) = pair(&group).await;
+
+    let answer = one.links.call(NodeId(2), ECHO, number(1), deadline()).await;
+    assert_eq!(answer, Ok(number(1)));
+    assert!(network.connect(two.address()).await.is_ok());
+    transport::substitute_network(None);
 }
