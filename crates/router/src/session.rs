@@ -251,6 +251,7 @@ impl Session {
             has_been_available: self.has_been_available(),
             is_interested: self.is_interested(),
             has_carbons: self.has_carbons(),
+            is_invisible: self.is_invisible(),
             bound_at: self.client.bound_at,
         }
     }

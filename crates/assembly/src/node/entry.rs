@@ -16,6 +16,7 @@ pub(super) struct EntryValue {
     has_been_available: bool,
     is_interested: bool,
     has_carbons: bool,
+    is_invisible: bool,
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     bound_at: Timestamp,
 }
@@ -38,6 +39,7 @@ pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
         has_been_available: session.has_been_available,
         is_interested: session.is_interested,
         has_carbons: session.has_carbons,
+        is_invisible: session.is_invisible,
         bound_at: session.bound_at,
     };
     DirectoryEntry {
@@ -60,6 +62,7 @@ pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
         has_been_available: fields.has_been_available,
         is_interested: fields.is_interested,
         has_carbons: fields.has_carbons,
+        is_invisible: fields.is_invisible,
         bound_at: fields.bound_at,
     })
 }
@@ -115,6 +118,7 @@ mod tests {
                 has_been_available: true,
                 is_interested: false,
                 has_carbons: true,
+                is_invisible: true,
                 bound_at: storage::time(1_790_000_000_000_000),
             };
             assert_eq!(read(&write(&session)), Some(session));

@@ -68,10 +68,7 @@ pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Ar
     for (account, viewers) in viewers(cx, lost) {
         let viewers = permitted(cx, &account, viewers).await;
         for entry in lost.iter().filter(|entry| entry.jid.bare_str() == account.as_str()) {
-            if entry.priority.is_none() {
-                continue;
-            }
-            for viewer in &viewers {
+            for viewer in viewers.iter().filter(|viewer| entry.is_shown_to(&viewer.jid)) {
                 send_to_session(viewer, addressed(&unavailable(&entry.jid), &viewer.account.jid));
             }
         }
@@ -82,7 +79,7 @@ pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Ar
 /// node it takes long, so nothing waits for it.
 fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     let me = cx.node();
-    let available = lost.iter().filter(|entry| entry.priority.is_some());
+    let available = lost.iter().filter(|entry| entry.is_shown());
     let lost: Vec<Jid> = available.map(|entry| entry.jid.clone()).collect();
     // A server that has left its cluster has lost sight of the others, but their clients are still online.
     if lost.is_empty() || cx.is_standalone() || cx.nodes().into_iter().any(|node| node < me) {

@@ -24,12 +24,30 @@ pub struct SessionEntry {
     pub is_interested: bool,
     /// Whether the session gets copies of messages (XEP-0280).
     pub has_carbons: bool,
+    /// Whether the session hides its presence from other accounts (XEP-0126).
+    ///
+    /// Only the session directory carries this field. Hibernation records embed this struct and must keep their stored
+    /// format; like transfers, they have the flag in their [`SessionSnapshot`](crate::SessionSnapshot).
+    #[serde(skip)]
+    pub is_invisible: bool,
     /// Time of resource binding.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub bound_at: Timestamp,
 }
 
 impl SessionEntry {
+    /// Whether the session is available, and does not hide that from `viewer`. An account sees its own invisible sessions.
+    #[must_use]
+    pub fn is_shown_to(&self, viewer: &Jid) -> bool {
+        self.is_shown() || (self.priority.is_some() && viewer.bare_str() == self.jid.bare_str())
+    }
+
+    /// Whether the account's contacts see the session as available.
+    #[must_use]
+    pub fn is_shown(&self) -> bool {
+        self.priority.is_some() && !self.is_invisible
+    }
+
     /// Whether both entries describe the same session.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {

@@ -237,6 +237,7 @@ mod tests {
             has_been_available: false,
             is_interested: false,
             has_carbons: false,
+            is_invisible: false,
             bound_at: storage::time(0),
         }
     }

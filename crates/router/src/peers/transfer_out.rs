@@ -242,7 +242,11 @@ impl Transfers {
             .find(&entry.jid)
             .is_some_and(|known| known.is_same(&entry));
         if !is_known && !is_published {
-            self.cluster_state.remote_sessions.put(entry);
+            // The frame does not carry this flag.
+            let is_invisible = session.is_invisible();
+            self.cluster_state
+                .remote_sessions
+                .put(SessionEntry { is_invisible, ..entry });
         }
         // This order matters: a sender that still has the session finds it retired, looks again, and must find only the
         // new entry.

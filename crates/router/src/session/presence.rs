@@ -46,13 +46,16 @@ impl Session {
         self.has_flag(INVISIBLE)
     }
 
-    /// Sets whether the session hides its presence. Returns whether that has changed. Nobody is notified.
+    /// Sets whether the session hides its presence. Returns whether that has changed. Sends no presence.
     pub fn set_invisible(&self, is_invisible: bool) -> bool {
-        let mut flags = self.flags.lock();
-        match is_invisible {
-            true => flags.insert(INVISIBLE.into()),
-            false => flags.remove(INVISIBLE),
+        let has_changed = match is_invisible {
+            true => self.flags.lock().insert(INVISIBLE.into()),
+            false => self.flags.lock().remove(INVISIBLE),
+        };
+        if has_changed {
+            self.publish_change();
         }
+        has_changed
     }
 
     /// Stores the available presence. Use [`crate::Router::make_available`] for the initial presence.
