@@ -7,8 +7,8 @@ use std::{collections::HashMap, sync::Arc};
 use limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Accounts, Core, Directory, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict,
-    catch_panic, unavailable, within_timeout,
+    Account, Accounts, Core, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict, catch_panic,
+    unavailable, within_timeout,
 };
 use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, Storage, StorageError, StrangerPolicy};
 
@@ -71,7 +71,6 @@ pub struct Quarantine {
     hosts: Arc<Hosts>,
     services: Arc<Services>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
     tracer: Arc<Tracer>,
@@ -88,7 +87,6 @@ impl Quarantine {
             hosts: core.hosts.clone(),
             services: core.services.clone(),
             accounts: core.accounts.clone(),
-            directory: core.directory.clone(),
             session_table: core.session_table.clone(),
             trust_policy: core.trust_policy.clone(),
             tracer: core.tracer.clone(),
@@ -253,12 +251,8 @@ impl Quarantine {
     /// Tells a user who is online of new held messages, unless that was done lately. The notice is a headline: it causes
     /// no push, and no archive has it.
     async fn send_notice(&self, router: &Arc<Router>, account: &Account) -> Result<(), StorageError> {
-        let (here, elsewhere) = (
-            self.directory.sessions(account.jid.as_str()),
-            self.session_table.remote_sessions(&account.jid),
-        );
-        let is_online = here.iter().any(|session| session.priority() >= Some(0))
-            || elsewhere.iter().any(|entry| entry.priority >= Some(0));
+        let resources = self.session_table.resources(&account.jid);
+        let is_online = resources.iter().any(|resource| resource.priority >= Some(0));
         let held = self.storage.held();
         if is_online && held.take_notice(account.id, NOTICE_PAUSE).await? {
             let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));

@@ -283,7 +283,7 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
     };
     match account {
         Some(account) if !may_see(account, &from) => {
-            if cx.remote_sessions(&account.jid).iter().any(|entry| entry.jid == to) {
+            if cx.node_of(&to).is_some_and(|node| node != cx.node()) {
                 // Only the session's node knows who got directed presence from it.
                 cx.send_to_nodes(PRESENCE, [&account.jid], &addressed(&audience::probe(&from), &to));
             } else {

@@ -442,13 +442,12 @@ fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza)
 
 /// Wakes the devices that do not get a request, because they have no available session.
 fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
-    let (here, elsewhere) = (available(cx, &account.jid), cx.remote_sessions(&account.jid));
+    let mut online = cx.resources(&account.jid);
+    online.retain(|entry| entry.priority.is_some());
     Devices::of(cx.router())
         .waker
         .wake_devices(cx.router(), account, stanza, |resource| {
-            let mut elsewhere = elsewhere.iter().filter(|entry| entry.priority.is_some());
-            here.iter().any(|session| session.resource() == resource)
-                || elsewhere.any(|entry| entry.jid.resource() == Some(resource))
+            online.iter().any(|entry| entry.jid.resource() == Some(resource))
         });
 }
 

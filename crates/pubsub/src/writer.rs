@@ -37,9 +37,8 @@ rpc::requests! {
 /// The server that makes the changes of an account with a client on this server. It has a client of the account, too,
 /// and so knows the contacts who are online on other servers.
 pub(crate) fn of_account(cx: &Context, account: &Jid) -> u64 {
-    let others = cx.remote_sessions(account);
-    let others = others.iter().map(|session| session.node);
-    others.fold(cx.node(), u64::min)
+    let resources = cx.resources(account);
+    resources.iter().map(|resource| resource.node).fold(cx.node(), u64::min)
 }
 
 /// Has another server make a change and answer the sender, if that is its task. Returns the cost for the sender.

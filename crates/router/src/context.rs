@@ -227,7 +227,13 @@ impl Context {
 
 /// Sessions.
 impl Context {
-    /// The account's sessions on this node.
+    /// All bound resources of the account, on any node.
+    #[must_use]
+    pub fn resources(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
+        self.router.session_table.resources(account)
+    }
+
+    /// The account's sessions on this node. Use [`Self::resources`] to decide anything about the account as a whole.
     #[must_use]
     pub fn sessions(&self, account: &Jid) -> Sessions {
         self.router.directory().sessions(account.bare_str())
@@ -239,12 +245,6 @@ impl Context {
         let mut sessions = self.router.directory().all();
         sessions.retain(|session| !session.account.is_self_test);
         sessions
-    }
-
-    /// The account's sessions on other nodes.
-    #[must_use]
-    pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
-        self.router.session_table.remote_sessions(account)
     }
 
     /// Whether the account has a session, on any node.

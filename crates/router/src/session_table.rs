@@ -104,6 +104,18 @@ impl SessionTable {
         accounts
     }
 
+    /// All bound resources of the account, on any node. Entries of other nodes may lag behind their sessions.
+    #[must_use]
+    pub fn resources(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
+        let local = self.directory.sessions(account.bare_str());
+        let mut resources: Vec<_> = local.iter().map(|session| Arc::new(session.entry())).collect();
+
+        // A session is in both tables while it moves between nodes.
+        let remote = self.remote_entries(account).into_iter();
+        resources.extend(remote.filter(|entry| local.iter().all(|session| session.jid != entry.jid)));
+        resources
+    }
+
     /// Sessions of the account on other nodes.
     #[must_use]
     pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {

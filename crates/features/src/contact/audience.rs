@@ -37,16 +37,16 @@ pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
         .collect()
 }
 
-/// Whether other accounts see an available session of the account. Of a session on another node it is not known whether
-/// it is invisible.
+/// Whether other accounts see an available resource of the account.
 pub(crate) fn is_shown(cx: &Context, account: &Jid) -> bool {
-    available(cx, account).iter().any(|session| !session.is_invisible())
-        || cx.remote_sessions(account).iter().any(|entry| entry.priority.is_some())
+    cx.resources(account).iter().any(|resource| resource.is_shown())
 }
 
 /// Like [`is_shown`], for one viewer. An account sees its own invisible sessions.
 pub(crate) fn is_shown_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
-    is_shown(cx, account) || viewer.bare_str() == account.bare_str() && !available(cx, account).is_empty()
+    cx.resources(account)
+        .iter()
+        .any(|resource| resource.is_shown_to(viewer))
 }
 
 /// Sends a session's presence to the contacts who may see it (RFC 6121 §4.2.2), each by its bare JID.
@@ -89,14 +89,9 @@ fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
 
 /// Sends unavailable presence of the account's available sessions to `to`.
 pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
-    for session in available(cx, &account.jid) {
-        if !session.is_invisible() {
-            cx.send(unavailable(&session.jid).to(to.clone())).await;
-        }
-    }
-    for entry in cx.remote_sessions(&account.jid) {
-        if entry.priority.is_some() {
-            cx.send(unavailable(&entry.jid).to(to.clone())).await;
+    for resource in cx.resources(&account.jid) {
+        if resource.is_shown() {
+            cx.send(unavailable(&resource.jid).to(to.clone())).await;
         }
     }
 }
