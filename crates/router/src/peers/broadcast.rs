@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use protocol::{Jid, Stanza};
+use protocol::{Jid, Kind, PresenceType, Stanza};
 
 use super::frame::{self, ADDRESSES_MAX, Frame};
 use crate::{Account, Flow, Forwarder, Router, presence};
@@ -51,10 +51,22 @@ impl Forwarder {
 
     /// Sends presence to addresses with sessions on one node.
     pub(crate) fn send_presence(&self, node: u64, to: &[Jid], presence: &Stanza) {
+        let is_available = |from: &Jid| {
+            self.directory
+                .find(from)
+                .is_some_and(|session| session.priority().is_some())
+        };
+        let is_sender_unavailable = presence.kind == Kind::Presence(PresenceType::Unavailable)
+            && !presence.from.as_ref().is_some_and(is_available);
+
         let stanza = frame::bytes(presence);
         for addresses in to.chunks(ADDRESSES_MAX) {
             let to = addresses.iter().map(Jid::as_str).collect();
-            let frame = Frame::Presence { to, stanza: &stanza };
+            let frame = Frame::Presence {
+                to,
+                is_sender_unavailable,
+                stanza: &stanza,
+            };
             self.throttle_author(presence, self.cluster_state.send(node, &frame));
         }
     }

@@ -51,6 +51,8 @@ pub(crate) enum Frame<'a> {
     Presence {
         #[serde(borrow)]
         to: Vec<&'a str>,
+        /// Whether the sending session has become unavailable, as opposed to hiding from these recipients.
+        is_sender_unavailable: bool,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },

@@ -79,7 +79,15 @@ impl Router {
             Frame::TransferComplete { to } => self.transfers.on_transfer_complete(self, node, &to),
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
             Frame::Flushed { jid, generation } => self.transfers.on_flushed(self, node, jid, generation),
-            Frame::Presence { to, stanza } => self.inbound.on_presence(self, node, &to, stanza).await,
+            Frame::Presence {
+                to,
+                is_sender_unavailable,
+                stanza,
+            } => {
+                self.inbound
+                    .on_presence(self, node, &to, is_sender_unavailable, stanza)
+                    .await;
+            }
             Frame::Answer { stanza } => {
                 if let Some(stanza) = frame::stanza(node, stanza) {
                     self.own_requests.on_answer(&stanza);
@@ -198,14 +206,21 @@ impl Inbound {
     }
 
     /// Delivers presence to those of these addresses that have sessions here.
-    async fn on_presence(&self, router: &Arc<Router>, node: u64, to: &[&str], presence: &[u8]) {
+    async fn on_presence(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &[&str],
+        is_sender_unavailable: bool,
+        presence: &[u8],
+    ) {
         let Some(stanza) = frame::stanza(node, presence) else {
             return;
         };
         if self.is_overtaken(node, &stanza) {
             return;
         }
-        if let (Kind::Presence(PresenceType::Unavailable), Some(from)) = (stanza.kind, &stanza.from) {
+        if is_sender_unavailable && let Some(from) = &stanza.from {
             self.cluster_state.remote_sessions.mark_unavailable(from, node);
         }
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {

@@ -317,3 +317,18 @@ async fn a_roster_change_by_an_administrator_is_pushed_on_other_nodes() {
     romeo.receives(&push("<item jid='nurse@example.net' subscription='remove'/>"));
     romeo.receives_nothing();
 }
+
+#[tokio::test]
+async fn directed_unavailable_presence_leaves_the_sender_available_on_other_nodes() {
+    let cluster = ClusterHarness::open(2).await;
+    let _romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+
+    juliet
+        .sends("<presence type='unavailable' to='romeo@localhost'/>")
+        .await;
+    cluster.settle().await;
+
+    let resources = cluster.harness(1).router.context().resources(&jid(JULIET));
+    assert_eq!(resources[0].priority, Some(0));
+}
