@@ -11,8 +11,8 @@ use router::{
 };
 
 use crate::contact::audience::{
-    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, is_shown, is_shown_to, may_see,
-    probe, send_to_session, show, show_local, unavailable,
+    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, hide_local, is_shown, is_shown_to,
+    may_see, probe, send_to_session, show, show_local, unavailable,
 };
 use node_loss::RemoteDirected;
 
@@ -64,6 +64,9 @@ impl Feature for Presence {
     }
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+        if let (Kind::Presence(PresenceType::Unavailable), Some(viewer)) = (stanza.kind, &stanza.to) {
+            return hide_local(cx, account, viewer).await;
+        }
         answer_node(cx, account, stanza).await;
     }
 
@@ -189,7 +192,7 @@ fn tell_joined_nodes(cx: &Context, session: &Session) {
     cx.send_to_nodes(PRESENCE, &seen, &probe(&session.jid));
 }
 
-/// Answers a probe from another node with the presence of the account's sessions here, if the sender may see it. A probe
+/// Answers a probe from any node with the presence of the account's sessions here, if the sender may see it. A probe
 /// with a recipient is for that session alone.
 async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     if let (Some(from), Some(to)) = (&probe.from, &probe.to) {
@@ -201,8 +204,8 @@ async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     let Some(from) = probe.from.filter(|from| may_see(account, from)) else {
         return;
     };
-    // Nothing is known of clients of other servers.
-    if cx.is_bound(&from) || !cx.hosts().contains(from.domain()) {
+    // Only full JIDs of local domains have a directory entry to wait for.
+    if from.is_bare() || cx.is_bound(&from) || !cx.hosts().contains(from.domain()) {
         return show_local(cx, account, &from).await;
     }
     // The probe arrived before the entry of the session that sent it. Later stanzas need not wait.
@@ -283,11 +286,12 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
     };
     match account {
         Some(account) if !may_see(account, &from) => {
-            if cx.node_of(&to).is_some_and(|node| node != cx.node()) {
+            if cx.is_bound(&to) {
                 // Only the session's node knows who got directed presence from it.
-                cx.send_to_nodes(PRESENCE, [&account.jid], &addressed(&audience::probe(&from), &to));
+                let request = addressed(&audience::probe(&from), &to);
+                cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
             } else {
-                answer_stranger(cx, account, &from, &to).await;
+                cx.send(unsubscribed(&from, &to)).await;
             }
         }
         Some(account) if !is_shown_to(cx, &account.jid, &from) => {

@@ -525,11 +525,11 @@ async fn end_all_subscriptions(cx: &Context, account: &Account) {
         .map(|(jid, item)| (jid.clone(), State::of(Some(item.as_ref()))))
         .collect();
     for (contact, state) in contacts {
-        end_subscriptions(cx, account, &contact, state).await;
-        // Removes the item, so that the contact gets no presence when the account's sessions end.
+        // Revokes the contact's access first: it gets unavailable presence now, and none when the sessions end.
         let removed = account.edit_contact(cx.storage(), &contact, usize::MAX, |_| RosterEdit::Remove);
         if let Err(error) = removed.await {
             tracing::warn!(target: "subscription", %error, "could not remove a contact of a removed account");
         }
+        end_subscriptions(cx, account, &contact, state).await;
     }
 }

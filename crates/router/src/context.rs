@@ -448,6 +448,19 @@ impl Context {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
     }
 
+    /// Calls [`Feature::node_message`](crate::Feature::node_message) on every node with a resource of the account,
+    /// including this one, so that one handler serves all resources. Waits only for this node.
+    pub async fn send_to_account_nodes(&self, feature: &str, account: &Jid, stanza: Stanza) {
+        self.send_to_nodes(feature, [account], &stanza);
+
+        let local = self.sessions(account).first().map(|session| session.account.clone());
+        if let Some(account) = local
+            && let Some(feature) = self.features().named(feature)
+        {
+            feature.node_message(self, &account, stanza).await;
+        }
+    }
+
     /// Deletes a message that a session has locked:
     /// [`MessageLog::discard_message`](crate::MessageLog::discard_message).
     pub fn discard_message(&self, session: &Session, row: LogId) {

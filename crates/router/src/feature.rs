@@ -111,7 +111,7 @@ pub trait Feature: Any + Send + Sync {
     async fn sessions_lost(&self, _cx: &Context, _lost: &[Arc<SessionEntry>]) {}
 
     /// A message of the same feature on another node, sent with [`Context::send_to_nodes`], for an account with
-    /// sessions here.
+    /// sessions here. [`Context::send_to_account_nodes`] also calls this on the sending node.
     async fn node_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
 
     /// A resync found a change to the account's roster or block list that this node had missed. The account already has

@@ -42,7 +42,7 @@ async fn only_known_defects_appear_under_random_faults() -> Result<()> {
 /// The defects that `crates/sim/README.md` lists, except for message loss. Remove an entry together with its cause.
 fn is_known_defect(violation: &Violation) -> bool {
     match violation.anomaly {
-        Anomaly::ReorderedSenders | Anomaly::DivergedPresence => true,
+        Anomaly::ReorderedSenders => true,
         Anomaly::MissedMessage
         | Anomaly::ReorderedMessages
         | Anomaly::ReorderedRoomMessages

@@ -66,8 +66,7 @@ pub(crate) const PRESENCE: &str = "presence";
 
 /// Sends the presence of the account's available sessions to `to`.
 pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
-    show_local(cx, account, to).await;
-    cx.send_to_nodes(PRESENCE, [&account.jid], &probe(to));
+    cx.send_to_account_nodes(PRESENCE, &account.jid, probe(to)).await;
 }
 
 /// Like [`show`], for the sessions of this node.
@@ -87,11 +86,24 @@ fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
     }
 }
 
-/// Sends unavailable presence of the account's available sessions to `to`.
+/// Sends unavailable presence of the account's available sessions to `to`, who has just lost access to it.
+///
+/// Each node sends for its own sessions. That orders the stanza after their earlier presence, and receiving nodes discard
+/// unavailable presence for a session that is available on a different node.
 pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
-    for resource in cx.resources(&account.jid) {
-        if resource.is_shown() {
-            cx.send(unavailable(&resource.jid).to(to.clone())).await;
+    let request = Stanza::presence(PresenceType::Unavailable).to(to.clone());
+    cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
+}
+
+/// This node's part of [`hide`].
+pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
+    // Another node may have restored the access while the request was in flight.
+    if may_see(account, to) {
+        return;
+    }
+    for session in available(cx, &account.jid) {
+        if !session.is_invisible() {
+            cx.send(unavailable(&session.jid).to(to.clone())).await;
         }
     }
 }

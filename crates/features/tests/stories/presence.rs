@@ -1,5 +1,6 @@
 //! RFC 6121 §4: presence.
 
+use protocol::{Kind, PresenceType};
 use testkit::{
     other_servers::OtherServers,
     test_router::{Harness, jid},
@@ -416,4 +417,34 @@ async fn many_large_directed_presences_are_refused() {
     assert!(is_accepted(0, "", 15_000).await, "it replaces the one before");
     assert!(is_accepted(0, "", 0).await && !is_accepted(100, "", 15_000).await);
     assert!(is_accepted(0, "type='unavailable'", 0).await && is_accepted(100, "", 15_000).await);
+}
+
+#[tokio::test]
+async fn granting_and_revoking_access_covers_every_resource() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    let _chamber = harness.online("juliet@localhost/chamber").await;
+    romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
+    romeo.skips();
+
+    let subscription = |kind: &str| format!("<presence type='{kind}' to='romeo@localhost'/>");
+    let blocking = |name: &str| {
+        format!("<iq type='set' id='b'><{name} xmlns='urn:xmpp:blocking'><item jid='romeo@localhost'/></{name}></iq>")
+    };
+    for (change, expected) in [
+        (subscription("subscribed"), PresenceType::Available),
+        (blocking("block"), PresenceType::Unavailable),
+        (blocking("unblock"), PresenceType::Available),
+        (subscription("unsubscribed"), PresenceType::Unavailable),
+    ] {
+        juliet.sends(&change).await;
+
+        let mut senders: Vec<_> = std::iter::from_fn(|| romeo.next_stanza())
+            .filter(|stanza| stanza.kind == Kind::Presence(expected))
+            .filter_map(|stanza| stanza.from)
+            .collect();
+        senders.sort();
+        assert_eq!(senders, [jid(JULIET), jid("juliet@localhost/chamber")], "{change}");
+    }
 }
