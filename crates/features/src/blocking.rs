@@ -289,7 +289,7 @@ async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
 }
 
 fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
-    for session in cx.sessions(&account.jid) {
+    for session in cx.local_sessions(&account.jid) {
         if session.has_flag(INTERESTED) {
             send_to_session(&session, push::copy_for(push, &session.jid));
         }
@@ -299,7 +299,7 @@ fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
 
 /// Sends unavailable presence to blocked recipients of directed presence (RFC 6121 §4.6).
 async fn end_directed(cx: &Context, account: &Account) {
-    for session in cx.sessions(&account.jid) {
+    for session in cx.local_sessions(&account.jid) {
         for to in session.directed() {
             if is_blocked(account, &to) {
                 session.remove_directed(&to);

@@ -41,7 +41,7 @@ pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Ou
     {
         return Ok(Done::skipped());
     }
-    for session in cx.all_sessions() {
+    for session in cx.all_local_sessions() {
         let host = session.jid.domain();
         if session.priority().is_some() && since(&recorded, host) != since(&before, host) {
             tell(&cx, &session.account).await;

@@ -148,7 +148,7 @@ async fn list(cx: &Context, account: &Account) -> Answer {
     let failed = |error| cx.unavailable("listing devices", &error);
     let devices = cx.storage().devices();
     // Their logins may not be stored yet.
-    let sessions = cx.sessions(&account.jid);
+    let sessions = cx.local_sessions(&account.jid);
     let uses: Vec<_> = sessions
         .iter()
         .map(|session| (account.id, device_use(cx, session)))

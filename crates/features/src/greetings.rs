@@ -63,7 +63,7 @@ impl Feature for Greetings {
             return;
         }
         let mut done = HashSet::new();
-        for session in cx.all_sessions() {
+        for session in cx.all_local_sessions() {
             if session.priority().is_none() || !done.insert(session.account.id) {
                 continue;
             }

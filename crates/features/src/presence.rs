@@ -196,7 +196,7 @@ fn tell_joined_nodes(cx: &Context, session: &Session) {
 /// with a recipient is for that session alone.
 async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     if let (Some(from), Some(to)) = (&probe.from, &probe.to) {
-        if cx.sessions(&account.jid).iter().any(|session| session.jid == *to) {
+        if cx.local_sessions(&account.jid).iter().any(|session| session.jid == *to) {
             answer_stranger(cx, account, from, to).await;
         }
         return;
@@ -307,7 +307,7 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
 /// §4.6.6: answers a probe of somebody who may not see the account's presence. To recipients of directed presence, such
 /// as rooms, the session that sent it is available, without details.
 async fn answer_stranger(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
-    let sessions = cx.sessions(&account.jid);
+    let sessions = cx.local_sessions(&account.jid);
     let is_directed = sessions
         .iter()
         .any(|session| session.jid == *to && session.has_directed(from));

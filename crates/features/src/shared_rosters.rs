@@ -58,7 +58,7 @@ const LIVE_PUSHES_MAX: usize = 1_000;
 /// Updates all rosters before any presence is sent, so that no presence comes from an unknown contact.
 async fn announce_change(cx: &Context, change: &SharingChange) {
     let mut accounts: HashMap<Jid, AffectedAccount<'_>> = HashMap::new();
-    for session in cx.all_sessions() {
+    for session in cx.all_local_sessions() {
         if session.account.is_anonymous {
             continue;
         }

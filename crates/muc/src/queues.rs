@@ -161,7 +161,7 @@ async fn take(
         return permit;
     }
     // Rooms may be waiting for this client to read their answers.
-    if let Some(session) = cx.sessions(sender).iter().find(|session| session.jid == *sender) {
+    if let Some(session) = cx.local_sessions(sender).iter().find(|session| session.jid == *sender) {
         session.continue_in_background();
     }
     timeout(TIMEOUT, budget.take(origin.to_owned(), bytes)).await.ok()

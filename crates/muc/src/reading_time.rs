@@ -46,7 +46,7 @@ impl ReadingTime {
         if !self.is_left(Instant::now()) {
             return;
         }
-        let sessions = cx.sessions(client);
+        let sessions = cx.local_sessions(client);
         let Some(session) = sessions.iter().find(|session| session.jid == *client) else {
             return;
         };

@@ -137,7 +137,7 @@ impl Relay {
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
         let is_here = |session: &SessionRecord| {
-            let clients = self.cx.sessions(&session.jid);
+            let clients = self.cx.local_sessions(&session.jid);
             let Some(client) = clients.iter().find(|client| client.jid == session.jid) else {
                 return false;
             };
@@ -569,7 +569,7 @@ fn admit(cx: &Context, stranger: &Jid, stanza: &Stanza) -> FilterResult {
     let Some(to) = &stanza.to else {
         return FilterResult::Continue;
     };
-    let sessions = cx.sessions(to);
+    let sessions = cx.local_sessions(to);
     let session = sessions.iter().find(|session| session.jid == *to);
     session.map_or(FilterResult::Continue, |session| {
         cx.admit(session, &stanza.clone().from(stranger.clone()))

@@ -38,7 +38,7 @@ impl Rooms {
         let (Some(sender), Some(occupant)) = (&stanza.from, &stanza.to) else {
             return Ok(());
         };
-        let sessions = cx.sessions(sender);
+        let sessions = cx.local_sessions(sender);
         let mut entered: BTreeSet<Jid> = sessions.iter().flat_map(|session| self.rooms_of(session)).collect();
         // The session has noted this room already.
         entered.remove(&occupant.to_bare());

@@ -64,7 +64,7 @@ impl SlowReaders {
 
 /// Whether the inbox of a client on this node is nearly full.
 pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
-    let sessions = cx.sessions(client);
+    let sessions = cx.local_sessions(client);
     let mut sessions = sessions.iter().filter(|session| session.jid == *client);
     sessions.any(|session| {
         let inbox = &session.inbox;

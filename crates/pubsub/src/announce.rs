@@ -165,7 +165,7 @@ impl Engine {
         message: &Stanza,
     ) -> Vec<Stanza> {
         let mut due = Vec::new();
-        for session in cx.sessions(account) {
+        for session in cx.local_sessions(account) {
             let presence = session.presence().filter(|_| session.priority().is_some());
             let Some(capabilities) = presence.as_deref().and_then(Capabilities::of) else {
                 continue;

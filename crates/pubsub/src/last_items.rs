@@ -117,7 +117,7 @@ pub(crate) async fn on_node_message(engine: &Arc<Engine>, cx: &Context, account:
 
 /// Sends an account's clients on this node the last items of one owner.
 async fn send_of_one(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
-    for session in cx.sessions(account) {
+    for session in cx.local_sessions(account) {
         let capabilities = session.presence().as_deref().and_then(Capabilities::of);
         let interests = capabilities.and_then(|known| engine.clients.interests(&session.jid, &known));
         if let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) {
@@ -221,7 +221,10 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
 /// Sends a client the items that it is due. Its session would be closed if too many waited for it. So a client that
 /// reads slowly gets the rest when it has read the first ones, and nobody else waits for that.
 async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, due: Vec<DueItem>) {
-    let session = cx.sessions(client).into_iter().find(|session| session.jid == *client);
+    let session = cx
+        .local_sessions(client)
+        .into_iter()
+        .find(|session| session.jid == *client);
     let mut due = due.into_iter();
     while let Some(item) = due.next() {
         if let Some(session) = &session

@@ -429,7 +429,7 @@ impl Feature for Pubsub {
         self.engine.clients.forget(&session.jid);
         self.engine.waiting_items.forget(session.generation);
         if cx
-            .sessions(&session.account.jid)
+            .local_sessions(&session.account.jid)
             .iter()
             .all(|other| other.generation == session.generation)
         {

@@ -235,13 +235,13 @@ impl Context {
 
     /// The account's sessions on this node. Use [`Self::resources`] to decide anything about the account as a whole.
     #[must_use]
-    pub fn sessions(&self, account: &Jid) -> Sessions {
+    pub fn local_sessions(&self, account: &Jid) -> Sessions {
         self.router.directory().sessions(account.bare_str())
     }
 
     /// Every session on this node, except those of the self-test.
     #[must_use]
-    pub fn all_sessions(&self) -> Vec<Arc<Session>> {
+    pub fn all_local_sessions(&self) -> Vec<Arc<Session>> {
         let mut sessions = self.router.directory().all();
         sessions.retain(|session| !session.account.is_self_test);
         sessions
@@ -453,7 +453,10 @@ impl Context {
     pub async fn send_to_account_nodes(&self, feature: &str, account: &Jid, stanza: Stanza) {
         self.send_to_nodes(feature, [account], &stanza);
 
-        let local = self.sessions(account).first().map(|session| session.account.clone());
+        let local = self
+            .local_sessions(account)
+            .first()
+            .map(|session| session.account.clone());
         if let Some(account) = local
             && let Some(feature) = self.features().named(feature)
         {

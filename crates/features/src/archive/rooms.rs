@@ -114,7 +114,7 @@ async fn answer(
     let message_of = |row: &StoredMessage| message(room, row);
     let mut archive = archive_of(settings, room.number.into(), &message_of);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
-    let sessions = cx.sessions(client);
+    let sessions = cx.local_sessions(client);
     let session = sessions.iter().find(|session| session.jid == *client);
     // Each query has a task of its own, so the permits also limit their number. Kept until the results are on their way.
     let (_inbox_permit, _query_permit, _answer_permit, _reading_permit);

@@ -28,9 +28,9 @@ pub(crate) fn may_read_vcard(account: &Account, audience: VcardAudience, reader:
     audience == VcardAudience::Everybody || reader == account.jid.as_str() || is_contact()
 }
 
-/// The account's available sessions.
+/// The account's available sessions on this node.
 pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
-    let sessions = cx.sessions(account);
+    let sessions = cx.local_sessions(account);
     sessions
         .into_iter()
         .filter(|session| session.priority().is_some())

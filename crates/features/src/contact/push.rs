@@ -10,7 +10,7 @@ use super::State;
 
 /// Sessions that requested the roster (RFC 6121 §2.2).
 pub(crate) fn interested(cx: &Context, account: &Account) -> impl Iterator<Item = Arc<Session>> + use<> {
-    let sessions = cx.sessions(&account.jid);
+    let sessions = cx.local_sessions(&account.jid);
     sessions.into_iter().filter(|session| session.is_interested())
 }
 

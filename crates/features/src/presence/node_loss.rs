@@ -114,7 +114,7 @@ async fn contacts_elsewhere(cx: &Context, session: &Jid) -> Vec<Jid> {
 fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Session>>> {
     let accounts: HashSet<Jid> = lost.iter().map(|entry| entry.jid.to_bare()).collect();
     let mut viewers: HashMap<Jid, Vec<Arc<Session>>> = HashMap::new();
-    for session in cx.all_sessions() {
+    for session in cx.all_local_sessions() {
         if session.priority().is_none() {
             continue;
         }

@@ -125,7 +125,7 @@ pub(crate) struct AvatarResync(pub(crate) Arc<Engine>);
 impl Holder for AvatarResync {
     async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
         let mut accounts = stale.accounts(cx, Changed::Vcard);
-        accounts.retain(|account| !cx.sessions(&account.jid).is_empty());
+        accounts.retain(|account| !cx.local_sessions(&account.jid).is_empty());
         if accounts.is_empty() {
             return Ok(());
         }
@@ -166,7 +166,7 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
 /// clients.
 async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
     let (cx, account, id) = (call.cx, &call.owner.jid, for_presence(call, id).await);
-    let (sessions, mut own) = (cx.sessions(account), Vec::new());
+    let (sessions, mut own) = (cx.local_sessions(account), Vec::new());
     if sessions.is_empty() || !engine.avatars.set(account, id) {
         return own;
     }

@@ -91,7 +91,10 @@ async fn outdated_accounts(cx: &Context) -> Result<Vec<Arc<Account>>, StorageErr
     if outdated.is_empty() {
         return Ok(Vec::new());
     }
-    let accounts = cx.all_sessions().into_iter().map(|session| session.account.clone());
+    let accounts = cx
+        .all_local_sessions()
+        .into_iter()
+        .map(|session| session.account.clone());
     let mut accounts: Vec<_> = accounts
         .filter(|account| outdated.binary_search(&account.id).is_ok())
         .filter(|account| writer::of_account(cx, &account.jid) == cx.node())

@@ -31,7 +31,7 @@ impl Holder for Logins {
         let mut outdated = Vec::new();
         for accounts in stale.accounts(cx, Changed::Access).chunks(BATCH_SIZE) {
             // Listed before the read, so that no session is judged by a state older than its login.
-            let sessions: Vec<_> = accounts.iter().map(|account| cx.sessions(&account.jid)).collect();
+            let sessions: Vec<_> = accounts.iter().map(|account| cx.local_sessions(&account.jid)).collect();
             let ids: Vec<_> = accounts.iter().map(|account| account.id).collect();
             let stored = within_timeout(cx.storage().accounts().access(&ids)).await?;
 

@@ -44,7 +44,7 @@ impl Holder for Profiles {
 }
 
 async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
-    let mut sessions = cx.sessions(&account.jid);
+    let mut sessions = cx.local_sessions(&account.jid);
     sessions.retain(|session| session.has_flag(REVOKED) && session.shown_presence().is_some());
     let revoked = sessions.iter().map(|session| session.jid.clone()).collect();
 
