@@ -52,5 +52,5 @@ pub async fn appears(harness: &Harness, client: &mut Client, nodes: &[&str]) -> 
 /// Gives all tasks of the server a turn.
 pub async fn works(harness: &Harness) {
     tokio::task::yield_now().await;
-    harness.router.settled().await;
+    harness.settled().await;
 }

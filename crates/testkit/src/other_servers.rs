@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 use protocol::{Stanza, StanzaError, ns};
 use router::{Context, Flow, Router, Service, async_trait};
 
-use crate::test_router::{element, matches_element};
+use crate::{
+    test_cluster::across_nodes::{self, StoryCluster},
+    test_router::{element, matches_element},
+};
 
 /// Address of the push service (XEP-0357).
 const PUSH_SERVICE: &str = "push.example";
@@ -28,7 +31,10 @@ impl OtherServers {
     #[must_use]
     pub fn of(router: &Router) -> Self {
         let others = Self::default();
-        router.services().set_remote(Arc::new(others.clone()));
+        match StoryCluster::of(router) {
+            Some(cluster) => cluster.set_other_servers(&others),
+            None => router.services().set_remote(Arc::new(others.clone())),
+        }
         others
     }
 
@@ -77,6 +83,7 @@ impl OtherServers {
         for _ in 0..TURNS {
             // The next notification of a device waits until the last answer is stored.
             router.settled().await;
+            across_nodes::settle(router).await;
             tokio::task::yield_now().await;
             let is_push = |stanza: &Stanza| stanza.to.as_ref().is_some_and(|to| to.as_str() == PUSH_SERVICE);
             let (notifications, others): (Vec<_>, Vec<_>) = self.take().into_iter().partition(is_push);

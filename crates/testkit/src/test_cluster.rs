@@ -2,6 +2,7 @@
 //! kill nodes. Frames stay in ordered queues until [`ClusterHarness::settle`] delivers them, so that a test controls
 //! the order of events.
 
+pub mod across_nodes;
 mod fake_network;
 mod resumption;
 

@@ -142,12 +142,34 @@ impl ClusterHarness {
     }
 }
 
+/// What the rooms of all nodes share when a story runs across nodes.
+pub(crate) struct RoomSetup {
+    settings: LiveSettings,
+    table: RoomTable,
+    archive: Option<Arc<dyn RoomArchive>>,
+}
+
+impl RoomSetup {
+    pub(crate) async fn serve(&self, node: &Harness, feature: &RoomFeature) {
+        let rooms = serve(node, &self.settings, &self.table, self.archive.clone()).await;
+        feature.attach(&rooms);
+    }
+}
+
 async fn serve(
     harness: &Harness,
     settings: &LiveSettings,
     table: &RoomTable,
     archive: Option<Arc<dyn RoomArchive>>,
 ) -> Rooms {
+    if let Some(cluster) = &harness.cluster {
+        cluster.set_rooms(RoomSetup {
+            settings: Arc::clone(settings),
+            table: table.clone(),
+            archive: archive.clone(),
+        });
+    }
+
     let router = &harness.router;
     let node = NodeOfTest {
         table: table.clone(),

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::Jid;
 use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
 use rpc::RpcError;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// Interval for checking whether a delayed decision may be made.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -19,6 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Default)]
 pub(super) struct FakeNetwork {
     pub(super) state: Mutex<State>,
+    pub(super) frame_sent: Notify,
 }
 
 #[derive(Default)]
@@ -246,6 +247,7 @@ impl Peers for Endpoint {
         };
         frames.push_back(frame);
         state.sent += 1;
+        self.network.frame_sent.notify_one();
         Ok(Duration::from_secs(1) * used.saturating_sub(window / 2) / window.div_ceil(2))
     }
 

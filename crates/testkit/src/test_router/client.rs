@@ -13,7 +13,7 @@ use storage::LogId;
 use tokio::time::timeout;
 
 use super::{element, matches_element, stanza};
-use crate::wire::DEADLINE;
+use crate::{test_cluster::across_nodes::StoryCluster, wire::DEADLINE};
 
 /// A client's session. The test sends and receives in place of the connection.
 pub struct Client {
@@ -31,10 +31,12 @@ pub struct Client {
     sent: Option<u32>,
     /// Whether effects that happen in other tasks are waited for, too.
     waits_for_tasks: bool,
+    /// Set if the story runs across nodes.
+    cluster: Option<Arc<StoryCluster>>,
 }
 
 impl Client {
-    pub(super) fn new(harness: Arc<Router>, session: Arc<Session>) -> Self {
+    pub(super) fn new(harness: Arc<Router>, session: Arc<Session>, cluster: Option<Arc<StoryCluster>>) -> Self {
         Self {
             harness,
             session,
@@ -44,6 +46,7 @@ impl Client {
             close: None,
             sent: None,
             waits_for_tasks: false,
+            cluster,
         }
     }
 
@@ -63,7 +66,9 @@ impl Client {
     }
 
     async fn wait_for_tasks(&self) {
-        if self.waits_for_tasks {
+        if let Some(cluster) = &self.cluster {
+            cluster.settle().await;
+        } else if self.waits_for_tasks {
             self.harness.settled().await;
         }
     }
@@ -132,9 +137,12 @@ impl Client {
     /// Asserts that there is no further stanza.
     ///
     /// # Panics
-    /// If there is one.
+    /// If there is one, or if the story runs across nodes and one could still be in flight.
     #[track_caller]
     pub fn receives_nothing(&mut self) {
+        let is_quiet = self.cluster.as_deref().is_none_or(StoryCluster::is_quiet);
+        assert!(is_quiet, "frames are in flight; call `Harness::settled` first");
+
         if let Some(stanza) = self.next_stanza() {
             panic!(
                 "{} expected nothing and received\n  {}",

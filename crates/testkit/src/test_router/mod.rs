@@ -17,6 +17,7 @@ use router::{Account, ClientInfo, ConflictPolicy, Feature, Router, Session};
 use storage::{Credentials, Options};
 use tempfile::TempDir;
 
+use crate::test_cluster::across_nodes::StoryCluster;
 pub use client::Client;
 pub(crate) use patterns::{element, matches_element};
 
@@ -31,6 +32,8 @@ pub struct Harness {
     pub settings: LiveSettings,
     /// Passwords of the accounts.
     pub authenticator: Authenticator,
+    /// Set if the story runs across nodes.
+    pub(crate) cluster: Option<Arc<StoryCluster>>,
     _dir: Option<TempDir>,
 }
 
@@ -56,6 +59,11 @@ impl Harness {
     }
 
     async fn in_new_folder(settings: Settings, bounds: router::Settings, more: Option<Arc<dyn Feature>>) -> Self {
+        let settings = settings.live();
+        if StoryCluster::is_requested() {
+            return Box::pin(StoryCluster::open(settings, bounds, more)).await;
+        }
+
         let dir = tempfile::tempdir().expect("there is a place for temporary files");
         let file = dir.path().join("hearth.db");
         crate::databases::copy_sqlite_template(&file)
@@ -72,12 +80,12 @@ impl Harness {
             ..Options::new(url)
         };
         let bounds = router::Settings::default();
-        Self::over(options, Settings::default(), bounds, None, Some(feature)).await
+        Self::over(options, Settings::default().live(), bounds, None, Some(feature)).await
     }
 
-    async fn over(
+    pub(crate) async fn over(
         options: Options,
-        settings: Settings,
+        settings: LiveSettings,
         bounds: router::Settings,
         dir: Option<TempDir>,
         more: Option<Arc<dyn Feature>>,
@@ -97,7 +105,7 @@ impl Harness {
 
         let parts = Parts {
             router: bounds,
-            features: settings.live(),
+            features: settings,
             extra_features: more.into_iter().collect(),
             ..Parts::default()
         };
@@ -107,7 +115,48 @@ impl Harness {
             router: server.router,
             settings: server.feature_settings,
             authenticator: server.authenticator,
+            cluster: None,
             _dir: dir,
+        }
+    }
+
+    /// A harness for the same router that places its clients on the nodes of `cluster`.
+    pub(crate) fn in_cluster(&self, cluster: Arc<StoryCluster>) -> Self {
+        Self {
+            router: self.router.clone(),
+            settings: self.settings.clone(),
+            authenticator: self.authenticator.clone(),
+            cluster: Some(cluster),
+            _dir: None,
+        }
+    }
+
+    /// Waits for the background work of all nodes.
+    pub async fn settled(&self) {
+        match &self.cluster {
+            Some(cluster) => cluster.settle().await,
+            None => self.router.settled().await,
+        }
+    }
+
+    /// Tells the features of all nodes that [`Self::settings`] have changed.
+    pub async fn announce_settings(&self) {
+        for router in self.routers() {
+            router.announce_settings().await;
+        }
+        self.settle_cluster().await;
+    }
+
+    fn routers(&self) -> Vec<Arc<Router>> {
+        match &self.cluster {
+            Some(cluster) => cluster.routers(),
+            None => vec![self.router.clone()],
+        }
+    }
+
+    async fn settle_cluster(&self) {
+        if let Some(cluster) = &self.cluster {
+            cluster.settle().await;
         }
     }
 
@@ -157,7 +206,7 @@ impl Harness {
     /// Binds a client to this full JID. It has not sent anything yet. Creates the account if necessary.
     pub async fn client(&self, full: &str) -> Client {
         let account = self.account(jid(full).bare_str()).await;
-        self.bind(&account, full).await
+        self.connect(account, full).await
     }
 
     /// Binds a client that has requested its roster and is available.
@@ -174,10 +223,26 @@ impl Harness {
     /// Binds an anonymous client, without an account.
     pub async fn guest(&self, full: &str) -> Client {
         let account = Arc::new(Account::anonymous(jid(full).to_bare()));
-        self.bind(&account, full).await
+        self.connect(account, full).await
     }
 
-    async fn bind(&self, account: &Arc<Account>, full: &str) -> Client {
+    /// Binds a client, on a node of its own if the story runs across nodes.
+    async fn connect(&self, mut account: Arc<Account>, full: &str) -> Client {
+        let Some(cluster) = &self.cluster else {
+            return self.client_of(self.bind(&account, full).await);
+        };
+
+        let node = cluster.node_for(&jid(full)).await;
+        if !account.is_anonymous {
+            account = node.account(jid(full).bare_str()).await;
+        }
+        let session = node.bind(&account, full).await;
+        cluster.settle().await;
+        cluster.verify_placement(&session.jid, &node.router);
+        Client::new(node.router.clone(), session, Some(cluster.clone()))
+    }
+
+    async fn bind(&self, account: &Arc<Account>, full: &str) -> Arc<Session> {
         let row = self.router.storage().accounts().get(account.id).await;
         let row = row.expect("the database answers");
         let client_info = ClientInfo {
@@ -194,26 +259,28 @@ impl Harness {
             revocations_version: 0,
             is_bind2: false,
         };
-        let session = self
-            .router
+        self.router
             .bind(account, jid(full), client_info, ConflictPolicy::Refuse)
             .await
-            .expect("the resource is free");
-        self.client_of(session)
+            .expect("the resource is free")
     }
 
     /// The client of a session that is on this router already.
     #[must_use]
     pub fn client_of(&self, session: Arc<Session>) -> Client {
-        Client::new(self.router.clone(), session)
+        Client::new(self.router.clone(), session, self.cluster.clone())
     }
 
     /// Subscribes two accounts to each other.
     pub async fn make_contacts(&self, one: &str, other: &str) {
-        let mut clients = [
-            self.client(&format!("{one}/subscribing")).await,
-            self.client(&format!("{other}/subscribing")).await,
-        ];
+        // This is only setup, so it starts no nodes.
+        let mut clients = Vec::new();
+        for bare in [one, other] {
+            let account = self.account(bare).await;
+            let session = self.bind(&account, &format!("{bare}/subscribing")).await;
+            clients.push(self.client_of(session));
+        }
+
         let jids = [jid(one), jid(other)];
         for (from, to) in [(0, 1), (1, 0)] {
             let (asked, asking) = (&jids[to], &jids[from]);
@@ -232,6 +299,7 @@ impl Harness {
     /// Routes a stanza that no local client sent, such as one from another server.
     pub async fn arrives(&self, xml: &str) {
         self.router.route(stanza(xml)).await;
+        self.settle_cluster().await;
     }
 }
 

@@ -1,0 +1,284 @@
+//! Runs a single-server story again with every client on a different node: see [`across_nodes!`](crate::across_nodes).
+//!
+//! The story's [`Harness`] is node 1 and hosts the first client. Every further full JID starts another node, to which it
+//! also reconnects. Each action of a client settles the cluster before it returns, so assertions need no waiting.
+
+use std::{
+    cell::RefCell,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use features::LiveSettings;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use protocol::Jid;
+use router::{Feature, Router};
+use storage::Options;
+use tokio::{sync::Mutex as AsyncMutex, task::JoinHandle, time::timeout};
+
+use super::{ClusterHarness, database_url};
+use crate::{
+    other_servers::OtherServers,
+    test_rooms::{RoomFeature, RoomSetup},
+    test_router::Harness,
+    wire::DEADLINE,
+};
+
+/// Adds a test `across_nodes::NAME` for each named story of this module. It calls the story's test function, so the body
+/// is compiled only once.
+#[macro_export]
+macro_rules! across_nodes {
+    ($($story:ident),+ $(,)?) => {
+        mod across_nodes {
+            $(
+                #[test]
+                fn $story() {
+                    $crate::test_cluster::across_nodes::run(super::$story);
+                }
+            )+
+        }
+    };
+}
+
+/// Keeps a story that creates clients in a loop from exhausting threads and file descriptors.
+const NODES_MAX: u16 = 16;
+
+thread_local! {
+    /// Set while this thread runs a story across nodes. `#[tokio::test]` polls the story on the calling thread.
+    static RUN: RefCell<Option<Run>> = const { RefCell::new(None) };
+}
+
+#[derive(Default)]
+struct Run {
+    clusters: Vec<Weak<StoryCluster>>,
+    has_remote_client: bool,
+}
+
+/// Runs a story with every client on a different node.
+///
+/// # Panics
+/// If the story fails, or never has a client on a second node.
+pub fn run(story: fn()) {
+    RUN.set(Some(Run::default()));
+    let outcome = std::panic::catch_unwind(story);
+    let finished = RUN.take();
+
+    if let Err(panic) = outcome {
+        std::panic::resume_unwind(panic);
+    }
+    let has_remote_client = finished.is_some_and(|run| run.has_remote_client);
+    assert!(
+        has_remote_client,
+        "the story used only one node; remove it from `across_nodes!`"
+    );
+}
+
+/// Settles the cluster after a story has called its router directly. Does nothing on a single server.
+pub async fn settle(router: &Router) {
+    if let Some(cluster) = StoryCluster::of(router) {
+        cluster.settle().await;
+    }
+}
+
+/// The nodes behind a story's [`Harness`].
+pub(crate) struct StoryCluster {
+    cluster: Arc<ClusterHarness>,
+    settings: LiveSettings,
+    bounds: router::Settings,
+    feature: Option<Arc<dyn Feature>>,
+    rooms: OnceLock<RoomSetup>,
+    other_servers: Mutex<Option<OtherServers>>,
+    nodes: Mutex<Vec<Arc<Harness>>>,
+    /// The client of each node, in the order of `nodes`. Held while a node starts.
+    clients: AsyncMutex<Vec<Jid>>,
+    /// Held while frames are delivered, which keeps each link in order.
+    delivery: Arc<AsyncMutex<()>>,
+    /// Delivers frames while the story waits for work that depends on them.
+    delivery_task: JoinHandle<()>,
+}
+
+impl StoryCluster {
+    /// Whether the current story runs across nodes.
+    pub(crate) fn is_requested() -> bool {
+        RUN.with_borrow(Option::is_some)
+    }
+
+    /// The current story's cluster that contains this router.
+    pub(crate) fn of(router: &Router) -> Option<Arc<Self>> {
+        let is_same = |other: &Arc<Router>| std::ptr::eq(Arc::as_ptr(other), router);
+        let clusters = RUN.with_borrow(|run| run.as_ref().map(|run| run.clusters.clone()))?;
+        clusters
+            .iter()
+            .filter_map(Weak::upgrade)
+            .find(|cluster| cluster.routers().iter().any(is_same))
+    }
+
+    /// Starts a cluster of one node, and returns the story's harness.
+    pub(crate) async fn open(
+        settings: LiveSettings,
+        bounds: router::Settings,
+        feature: Option<Arc<dyn Feature>>,
+    ) -> Harness {
+        let cluster = Arc::new(ClusterHarness::standalone(0).await);
+        let file = cluster.dir.path().join("hearth.db");
+        crate::databases::copy_sqlite_template(&file)
+            .await
+            .expect("the template is copied");
+
+        let delivery = Arc::new(AsyncMutex::new(()));
+        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery.clone()));
+        let this = Arc::new(Self {
+            cluster,
+            settings,
+            bounds,
+            feature,
+            rooms: OnceLock::new(),
+            other_servers: Mutex::default(),
+            nodes: Mutex::default(),
+            clients: AsyncMutex::default(),
+            delivery,
+            delivery_task,
+        });
+        update_run(|run| run.clusters.push(Arc::downgrade(&this)));
+
+        let first = this.start_node().await;
+        first.in_cluster(this)
+    }
+
+    /// The node reserved for this client. Starts it if necessary.
+    pub(crate) async fn node_for(&self, client: &Jid) -> Arc<Harness> {
+        let mut clients = self.clients.lock().await;
+        let index = clients
+            .iter()
+            .position(|known| known == client)
+            .unwrap_or(clients.len());
+        if index == clients.len() {
+            clients.push(client.clone());
+        }
+
+        let running = self.nodes.lock().get(index).cloned();
+        match running {
+            Some(node) => node,
+            None => Box::pin(self.start_node()).await,
+        }
+    }
+
+    async fn start_node(&self) -> Arc<Harness> {
+        let number = u16::try_from(self.nodes.lock().len() + 1).expect("there are few nodes");
+        assert!(
+            number <= NODES_MAX,
+            "the story has too many clients for `across_nodes!`"
+        );
+
+        let options = Options {
+            node: number,
+            ..Options::new(database_url(self.cluster.dir.path()))
+        };
+        let room_feature = Arc::new(RoomFeature::default());
+        let feature = match self.rooms.get() {
+            Some(_) => Some(Arc::clone(&room_feature) as Arc<dyn Feature>),
+            None => self.feature.clone(),
+        };
+        let node = Harness::over(options, self.settings.clone(), self.bounds.clone(), None, feature).await;
+        let node = Arc::new(node);
+
+        let other_servers = self.other_servers.lock().clone();
+        if let Some(other_servers) = other_servers {
+            node.router.services().set_remote(Arc::new(other_servers));
+        }
+        self.cluster.join_router(u64::from(number), &node.router).await;
+        if let Some(rooms) = self.rooms.get() {
+            rooms.serve(&node, &room_feature).await;
+        }
+
+        self.nodes.lock().push(node.clone());
+        self.settle().await;
+        node
+    }
+
+    /// Asserts that a new client has its node to itself, and that all nodes locate it there.
+    pub(crate) fn verify_placement(&self, client: &Jid, home: &Arc<Router>) {
+        let node = home.context().node();
+        let sessions = home.directory().all();
+        assert!(
+            sessions.iter().all(|session| session.jid == *client),
+            "{client} shares node {node}"
+        );
+        for router in self.routers() {
+            assert_eq!(router.context().node_of(client), Some(node), "the node of {client}");
+        }
+        update_run(|run| run.has_remote_client |= node > 1);
+    }
+
+    /// Serves rooms on the nodes that start from now on.
+    pub(crate) fn set_rooms(&self, rooms: RoomSetup) {
+        assert_eq!(self.nodes.lock().len(), 1, "rooms must start before the second client");
+        assert!(self.rooms.set(rooms).is_ok(), "rooms start only once");
+    }
+
+    /// Connects all present and future nodes to the same remote servers.
+    pub(crate) fn set_other_servers(&self, other_servers: &OtherServers) {
+        *self.other_servers.lock() = Some(other_servers.clone());
+        for router in self.routers() {
+            router.services().set_remote(Arc::new(other_servers.clone()));
+        }
+    }
+
+    /// Waits until no frame is in flight, no node has work left, and all messages are stored.
+    ///
+    /// Boxed, because every step of every story would otherwise embed this future.
+    pub(crate) fn settle(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let rounds = async { while !self.settle_once().await {} };
+            timeout(DEADLINE, rounds).await.expect("the cluster settles in time");
+        })
+    }
+
+    /// Returns true if the round caused no further frames or work.
+    async fn settle_once(&self) -> bool {
+        let sent = self.cluster.frames();
+        deliver_queued(&self.cluster, &self.delivery).await;
+
+        let routers = self.routers();
+        for router in &routers {
+            router.settled().await;
+            // Fails only if the story has made the database unavailable.
+            let _ = router.storage().log().flush().await;
+        }
+        // Gives untracked tasks a turn.
+        tokio::task::yield_now().await;
+
+        self.cluster.frames() == sent && self.is_quiet() && routers.iter().all(|router| router.is_settled())
+    }
+
+    /// Whether no frame is queued or being handled.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.cluster.network.is_empty() && self.delivery.try_lock().is_ok()
+    }
+
+    pub(crate) fn routers(&self) -> Vec<Arc<Router>> {
+        self.nodes.lock().iter().map(|node| node.router.clone()).collect()
+    }
+}
+
+impl Drop for StoryCluster {
+    fn drop(&mut self) {
+        self.delivery_task.abort();
+    }
+}
+
+fn update_run(update: impl FnOnce(&mut Run)) {
+    RUN.with_borrow_mut(|run| update(run.as_mut().expect("clients connect on the story's thread")));
+}
+
+async fn deliver(cluster: Arc<ClusterHarness>, delivery: Arc<AsyncMutex<()>>) {
+    loop {
+        cluster.network.frame_sent.notified().await;
+        deliver_queued(&cluster, &delivery).await;
+    }
+}
+
+async fn deliver_queued(cluster: &ClusterHarness, delivery: &AsyncMutex<()>) {
+    let _delivering = delivery.lock().await;
+    cluster.deliver_frames().await;
+}
