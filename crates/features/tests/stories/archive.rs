@@ -437,10 +437,10 @@ async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
     let retract = "<message type='chat' id='r' to='juliet@localhost'>\
                    <retract xmlns='urn:xmpp:message-retract:1' id='secret'/></message>";
     tybalt.sends(retract).await;
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!(all(&mut juliet).await, ["oops", ""], "it is not his message");
     romeo.sends(retract).await;
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!(all(&mut juliet).await, ["", "", ""]);
     assert_eq!(all(&mut romeo).await, ["", ""]);
     romeo.skips();
@@ -466,7 +466,7 @@ async fn the_old_form_of_a_retraction_leaves_a_tombstone_too() {
         let message = format!("<message type='chat' id='m' to='juliet@localhost'>{inside}</message>");
         romeo.sends(&message).await;
     }
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!(all(&mut juliet).await, ["", ""]);
 }
 
@@ -591,7 +591,7 @@ fn retraction(to: &str, id: &str) -> String {
 
 /// Whether an archive has a message with this text.
 async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
-    harness.router.settled().await;
+    harness.settled().await;
     let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
     let everything = storage::ArchiveFilter::default();
     let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;

@@ -304,7 +304,7 @@ async fn a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_los
             laptop.acknowledges();
         }
         phone.drop_connection().await;
-        harness.router.settled().await;
+        harness.settled().await;
         assert_eq!(received(&mut laptop), "", "{is_acknowledged}");
         laptop.drop_connection().await;
         let mut tablet = harness.client("juliet@localhost/tablet").await;
@@ -332,7 +332,7 @@ async fn copies_wait_for_a_client_without_a_connection() {
     phone.session.set_connected();
     assert_eq!(received(&mut phone), "rs");
     phone.drop_connection().await;
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!(received(&mut laptop), "", "copies are not sent again");
 }
 

@@ -14,7 +14,7 @@ async fn set(harness: &Harness, welcome_message: &str, message_of_the_day: &str)
         },
         ..Settings::default()
     }));
-    harness.router.announce_settings().await;
+    harness.announce_settings().await;
 }
 
 /// Binds a client and makes it available, without reading what it gets.

@@ -379,7 +379,7 @@ async fn a_users_block_removes_held_messages() {
     writes(&harness, "other@big.example").await;
     let block = "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='spam.example'/></block></iq>";
     juliet.sends(block).await;
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!(held(&harness).await, 1);
 }
 

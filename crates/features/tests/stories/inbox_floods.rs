@@ -32,7 +32,7 @@ async fn read_all(harness: &Harness, client: &mut Client) -> Vec<String> {
     let mut all = Vec::new();
     loop {
         all.extend(std::iter::from_fn(|| client.next_stanza()).map(|stanza| stanza.to_xml()));
-        harness.router.settled().await;
+        harness.settled().await;
         assert_eq!(client.close_error(), None);
         match client.next_stanza() {
             Some(stanza) => all.push(stanza.to_xml()),
@@ -175,7 +175,7 @@ async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
     for _ in 0..100 {
         harness.arrives(&in_room(ROOM, "late")).await;
     }
-    harness.router.settled().await;
+    harness.settled().await;
     others.receive(&format!(
         "<presence type='unavailable' from='{JULIET}' to='{ROOM}/juliet'/>"
     ));

@@ -42,7 +42,7 @@ fn texts(numbers: Range<usize>) -> Vec<String> {
 async fn all_messages(harness: &Harness, client: &mut Client) -> Vec<String> {
     let mut received = messages(client);
     loop {
-        harness.router.settled().await;
+        harness.settled().await;
         let more = messages(client);
         if more.is_empty() {
             return received;
@@ -62,7 +62,7 @@ async fn new_messages_come_after_a_thousand_stored_ones() {
         let (mut received, mut sent) = (messages(&mut juliet), STORED);
         while received.len() < STORED {
             // He goes on while the next stored messages are read.
-            tokio::join!(counts(&mut romeo, sent..sent + 20), harness.router.settled());
+            tokio::join!(counts(&mut romeo, sent..sent + 20), harness.settled());
             sent += 20;
             juliet.acknowledges();
             received.extend(messages(&mut juliet));

@@ -48,6 +48,7 @@ impl App {
     async fn sends(&self, xml: &str) {
         let stanza = Stanza::parse(xml.as_bytes()).expect("it is valid");
         self.router.route(stanza.from(jid(APP))).await;
+        testkit::test_cluster::across_nodes::settle(&self.router).await;
     }
 }
 

@@ -246,6 +246,6 @@ async fn a_search_needs_a_name_and_can_be_turned_off() {
     }
     assert!(!harness.router.features().host_features().contains(&"jabber:iq:search"));
     assert!(harness.router.services().is_local(SERVICE));
-    harness.router.announce_settings().await;
+    harness.announce_settings().await;
     assert!(!harness.router.services().is_local(SERVICE));
 }

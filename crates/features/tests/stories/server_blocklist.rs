@@ -126,7 +126,7 @@ async fn nothing_of_a_blocked_address_reaches_an_account_or_a_service() {
     ] {
         let stanza = format!("<{name} id='a' {kind} from='{SELLER}/x' to='{to}'>{inside}</{name}>");
         harness.arrives(&stanza).await;
-        harness.router.settled().await;
+        harness.settled().await;
         let answers = others.take();
         let errors = Vec::from_iter(answers.iter().map(|answer| StanzaError::of(answer).unwrap().condition));
         assert_eq!(
@@ -263,7 +263,7 @@ async fn a_slow_client_keeps_its_session_when_its_waiting_messages_are_removed()
         match std::future::poll_fn(|cx| Poll::Ready(juliet.session.inbox.poll(cx, &mut taken))).await {
             Poll::Ready(InboxEvent::Rows) => harness.router.read_overflow(&juliet.session),
             Poll::Ready(InboxEvent::Close(reason)) => panic!("{reason:?}"),
-            Poll::Ready(InboxEvent::Stanzas) | Poll::Pending => harness.router.settled().await,
+            Poll::Ready(InboxEvent::Stanzas) | Poll::Pending => harness.settled().await,
         }
     }
     assert_eq!(taken.back().unwrap().stanza.from, Some(jid("romeo@localhost/orchard")));
@@ -292,11 +292,11 @@ async fn blocked_contacts_rooms_and_occupants_are_no_longer_present() {
     let enter =
         join("hall@conference.localhost/Seller").replacen("<presence", &format!("<presence from='{SELLER}/x'"), 1);
     harness.arrives(&enter).await;
-    harness.router.settled().await;
+    harness.settled().await;
     juliet.skips();
 
     let removed = block(harness, "spam.example").await;
-    harness.router.settled().await;
+    harness.settled().await;
     assert_eq!((removed.occupants, removed.presences), (1, 2));
     let gone = std::iter::from_fn(|| juliet.next_stanza()).filter(|it| it.kind.type_str() == Some("unavailable"));
     let mut gone: Vec<String> = gone.map(|it| it.from.unwrap().to_string()).collect();

@@ -36,7 +36,7 @@ async fn the_search_leaves_its_domain_to_another_service_as_long_as_that_wants_i
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let mut ask = async || {
-        harness.router.announce_settings().await;
+        harness.announce_settings().await;
         let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
         let request = format!("<iq type='get' id='i' to='search.localhost'>{query}</iq>");
         romeo.sends(&request).await;

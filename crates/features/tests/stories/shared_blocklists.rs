@@ -31,7 +31,7 @@ async fn fetch(harness: &Harness, service: &str) -> SharedBlocklist {
 }
 
 async fn is_blocked(harness: &Harness, address: &str) -> bool {
-    harness.router.settled().await;
+    harness.settled().await;
     Antispam::of(&harness.router)
         .blocklist
         .refresh(&harness.router)
@@ -105,7 +105,7 @@ async fn a_list_that_needs_several_pages_is_fetched_completely() {
     for number in 0..260 {
         publish(&mut author, &format!("spam{number}.example")).await;
     }
-    harness.router.settled().await;
+    harness.settled().await;
     let blocklist = harness.router.storage().blocklist();
     blocklist
         .unfollow(blocklist.shared_lists().await.unwrap()[0].id)

@@ -56,7 +56,7 @@ async fn waiting(harness: &Harness) -> [Vec<String>; 2] {
                 _ => {}
             }
         }
-        harness.router.settled().await;
+        harness.settled().await;
         if messages.len() == before {
             juliet.leaves().await;
             return [messages, requests];

@@ -242,7 +242,7 @@ async fn a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_abs
     let Story { server, others, crone } = &mut story;
     let mut recipients = async |stanza: String| {
         server.harness.arrives(&stanza).await;
-        server.harness.router.settled().await;
+        server.harness.settled().await;
         others.skip();
         says(crone, BODY).await;
         let sent = others.take().into_iter();

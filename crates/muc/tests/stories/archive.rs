@@ -323,7 +323,7 @@ async fn a_flood_from_one_domain_takes_only_its_part_of_the_archive() {
         );
         for stanza in [enter, speak] {
             server.harness.arrives(&stanza).await;
-            server.harness.router.settled().await;
+            server.harness.settled().await;
         }
     }
     let (messages, _) = asks(&mut crone, "set", &query(&[])).await;

@@ -499,7 +499,7 @@ async fn entering_many_rooms_at_once_does_not_hold_up_the_session() {
     };
     tokio::task::unconstrained(entering).await;
     crone.receives_nothing();
-    server.harness.router.settled().await;
+    server.harness.settled().await;
     let subjects = std::iter::from_fn(|| crone.next_stanza()).filter(|stanza| stanza.to_xml().contains("<subject"));
     assert_eq!(subjects.count(), ROOMS);
 }

@@ -143,7 +143,7 @@ async fn somebody_can_leave_a_room_that_another_user_floods() {
         wicca.sends_at_once(&leave).await;
     };
     tokio::task::unconstrained(flood).await;
-    server.harness.router.settled().await;
+    server.harness.settled().await;
     let mut seen = iter::from_fn(|| crone.next_stanza());
     let left = seen.find(|stanza| stanza.kind == Kind::Presence(PresenceType::Unavailable));
     let left = left.expect("the second witch has left").to_xml();

@@ -116,7 +116,7 @@ async fn people_of_an_unreachable_server_do_not_stay() {
     let bard = format!("{ROOM}/bard");
     let enters = join(&bard).replacen("<presence", "<presence from='bard@elsewhere.example/globe'", 1);
     server.harness.arrives(&enters).await;
-    server.harness.router.settled().await;
+    server.harness.settled().await;
     wicca.receives(&present(&bard, WICCA, "affiliation='none' role='participant'", &[]));
     wicca.receives(&gone(&bard, WICCA, LEFT, &[333]));
     wicca.receives_nothing();

@@ -24,7 +24,7 @@ async fn they_enter_speak_and_leave_when_their_server_does_not_find_them() {
     let arrives = async |stanza: String| {
         let from = format!(" from='{ROSALINE}' ");
         server.harness.arrives(&stanza.replacen(' ', &from, 1)).await;
-        server.harness.router.settled().await;
+        server.harness.settled().await;
     };
     arrives(join(NICK)).await;
     let item = "affiliation='none' role='participant'";
@@ -138,7 +138,7 @@ async fn they_may_send_requests_to_the_real_addresses_that_a_non_anonymous_room_
         crone.sends(&configure(&[("muc#roomconfig_whois", whois)])).await;
         let enters = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);
         server.harness.arrives(&enters).await;
-        server.harness.router.settled().await;
+        server.harness.settled().await;
         let mut wicca = server.occupant(WICCA, SECOND).await;
         for client in [&mut crone, &mut wicca] {
             for (from, is_expected) in [(ROSALINE, is_delivered), ("tybalt@elsewhere.example/a", false)] {

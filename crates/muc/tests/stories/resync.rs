@@ -9,7 +9,7 @@ use crate::support::{CRONE, FIRST, HAG, THIRD, WICCA, configure, coven, groupcha
 async fn resync(server: &RoomHarness) {
     let cx = server.harness.router.context();
     cx.resync().run(&cx).await.expect("the database answers");
-    server.harness.router.settled().await;
+    server.harness.settled().await;
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ impl Scene {
         self.others.skip();
         let xml = xml.replacen(' ', &format!(" from='{from}' "), 1);
         self.server.harness.arrives(&xml).await;
-        self.server.harness.router.settled().await;
+        self.server.harness.settled().await;
         self.others.take_all()
     }
 
@@ -568,11 +568,11 @@ async fn a_company_of_two_thousand_is_invited_enters_at_once_and_talks() {
     for (number, client) in colleagues.iter_mut().enumerate() {
         client.sends_at_once(&join(&format!("{ROOM}/u{number}"))).await;
     }
-    scene.server.harness.router.settled().await;
+    scene.server.harness.settled().await;
     for client in colleagues.iter_mut().step_by(100) {
         client.sends_at_once(&message("<body>Good morning</body>")).await;
     }
-    scene.server.harness.router.settled().await;
+    scene.server.harness.settled().await;
     for client in &mut colleagues {
         let stanzas = received(client);
         assert_eq!(
@@ -601,7 +601,7 @@ async fn hundreds_of_one_partner_domain_enter_at_once_and_talk() {
             harness.arrives(&stanza.replacen(' ', &from, 1)).await;
         }
     }
-    harness.router.settled().await;
+    harness.settled().await;
     assert!(scene.others.take_all().iter().all(|stanza| !stanza.kind.is_error()));
     assert_eq!(received(&mut scene.wicca).len(), 30);
 }

@@ -40,7 +40,7 @@ pub(crate) async fn change_settings(harness: &Harness, pubsub: pubsub::Settings)
     let mut settings = (**harness.settings.load()).clone();
     settings.pubsub = pubsub;
     harness.settings.store(settings.into());
-    harness.router.announce_settings().await;
+    harness.announce_settings().await;
 }
 
 /// Request to publish an item with the payload `<p xmlns='urn:p'/>`.
