@@ -746,3 +746,18 @@ async fn a_subject_without_a_body_waits_and_is_archived() {
     assert_eq!(arrived.filter(|stanza| stanza.has("subject", ns::CLIENT)).count(), 1);
     assert_eq!((all(&mut juliet).await.len(), all(&mut romeo).await.len()), (1, 1));
 }
+
+testkit::across_nodes![
+    both_parties_have_the_conversation_and_others_have_not,
+    ids_that_the_archive_does_not_have_are_refused,
+    a_message_has_one_id_on_every_way_to_its_recipient,
+    a_client_that_has_read_the_archive_gets_no_offline_message_twice,
+    users_choose_whose_messages_are_archived,
+    only_conversations_are_archived,
+    a_retracted_message_leaves_a_tombstone_in_both_archives,
+    the_old_form_of_a_retraction_leaves_a_tombstone_too,
+    archived_messages_are_deleted_after_their_time,
+    a_flood_from_one_domain_takes_only_its_part_of_an_archive,
+    invisible_messages_leave_no_id_that_the_archive_does_not_know,
+    a_subject_without_a_body_waits_and_is_archived,
+];

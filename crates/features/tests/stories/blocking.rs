@@ -551,3 +551,16 @@ async fn messages_of_a_blocked_nickname_get_no_error_and_those_of_a_blocked_room
         assert_eq!(others.take().len(), errors, "{blocked}");
     }
 }
+
+testkit::across_nodes![
+    a_block_list_is_stored_and_pushed_to_clients_that_requested_it,
+    a_block_list_of_ten_thousand_entries_is_stored_completely,
+    a_blocked_contact_can_send_no_stanza_of_any_kind,
+    blocking_one_resource_does_not_block_others,
+    stanzas_to_a_blocked_contact_are_refused,
+    a_contact_sees_unavailable_presence_when_blocked_and_presence_when_unblocked,
+    blocking_ends_directed_presence,
+    a_stranger_is_not_notified_of_being_blocked,
+    blocking_oneself_or_the_own_server_has_no_effect,
+    block_lists_of_other_accounts_are_inaccessible,
+];

@@ -365,3 +365,14 @@ async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
     says(&mut romeo, "juliet@localhost", "hi").await;
     assert_eq!(received(&mut phone), "r");
 }
+
+testkit::across_nodes![
+    each_client_gets_a_message_once_as_itself_or_as_a_copy,
+    clients_that_take_no_messages_get_copies_of_those_that_wait,
+    nobody_gets_a_copy_of_a_message_that_is_returned,
+    a_message_without_a_place_in_the_archive_is_sent_after_its_copy,
+    a_copy_has_the_whole_message_and_comes_from_the_own_account,
+    nobody_else_can_send_a_copy,
+    a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_lost,
+    copies_are_switched_on_and_off_as_often_as_the_client_likes,
+];

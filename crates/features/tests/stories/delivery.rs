@@ -212,3 +212,8 @@ async fn messages_to_other_domains_and_to_the_server_itself_are_refused() {
         .await;
     nurse.receives("<message from='romeo@localhost/orchard' to='nurse@example.net'><body>hi</body></message>");
 }
+
+testkit::across_nodes![
+    a_message_without_an_address_goes_to_the_senders_own_account,
+    messages_to_other_domains_and_to_the_server_itself_are_refused,
+];

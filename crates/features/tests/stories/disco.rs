@@ -271,3 +271,5 @@ async fn an_anonymous_user_has_an_anonymous_account_identity() {
     let info = info(&mut guest, "guest@localhost", "").await.expect("an answer");
     assert_eq!(info.identities[0].kind, "anonymous");
 }
+
+testkit::across_nodes![an_account_answers_disco_info_to_contacts_and_itself_only,];

@@ -77,3 +77,5 @@ async fn only_new_users_are_welcomed() {
     let mut phone = log_in(&harness, "juliet@localhost/phone").await;
     assert!(texts(&mut phone).is_empty());
 }
+
+testkit::across_nodes![each_user_gets_the_message_of_the_day_once, only_new_users_are_welcomed,];

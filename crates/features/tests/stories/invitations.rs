@@ -80,3 +80,5 @@ async fn without_a_valid_token_the_user_decides() {
         romeo.skips();
     }
 }
+
+testkit::across_nodes![a_request_with_a_token_is_approved_and_answered_with_a_request,];

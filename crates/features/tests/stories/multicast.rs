@@ -155,3 +155,10 @@ async fn an_operator_can_turn_messages_to_several_recipients_off() {
     let features = harness.router.features().host_features();
     assert!(!features.contains(&"http://jabber.org/protocol/address"));
 }
+
+testkit::across_nodes![
+    a_message_to_the_server_reaches_every_recipient_that_it_names,
+    one_recipient_who_refuses_does_not_keep_the_others_from_the_message,
+    recipients_of_presence_learn_when_the_client_leaves,
+    a_stanza_with_a_bad_address_reaches_nobody,
+];

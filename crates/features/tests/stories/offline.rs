@@ -339,3 +339,13 @@ async fn messages_sent_while_the_recipient_logs_in_are_delivered_once() {
         juliet.leaves().await;
     }
 }
+
+testkit::across_nodes![
+    messages_wait_and_arrive_in_order_with_the_time_they_were_sent,
+    only_unacknowledged_messages_are_sent_again,
+    a_client_with_negative_priority_gets_stored_messages_once_it_is_not_negative,
+    a_second_client_does_not_get_messages_that_the_first_one_has,
+    a_client_does_not_get_a_message_again_when_another_that_had_it_drop_connection,
+    a_message_for_a_lost_client_is_stored,
+    stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered,
+];

@@ -220,3 +220,11 @@ async fn messages_for_anonymous_users_are_not_stored() {
         .await;
     assert_eq!(messages(&mut guest), ["hi"]);
 }
+
+testkit::across_nodes![
+    each_policy_stores_returns_or_drops_messages,
+    each_policy_applies_beyond_the_quota,
+    messages_that_a_client_never_acknowledges_use_the_quota,
+    chat_states_headlines_and_errors_are_not_stored,
+    messages_for_anonymous_users_are_not_stored,
+];

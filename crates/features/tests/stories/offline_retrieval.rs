@@ -215,3 +215,13 @@ async fn nobody_else_sees_the_messages() {
     let answer = guest.next_stanza().expect("an answer").to_xml();
     assert!(answer.contains("<not-allowed "), "{answer}");
 }
+
+testkit::across_nodes![
+    a_client_reads_and_deletes_single_messages,
+    listed_messages_do_not_arrive_by_themselves,
+    a_message_that_was_read_on_a_broken_stream_is_stored_once,
+    messages_use_the_quota_until_the_client_removes_them,
+    a_client_deletes_all_messages,
+    messages_of_blocked_senders_are_not_listed,
+    nobody_else_sees_the_messages,
+];

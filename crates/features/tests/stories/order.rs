@@ -163,3 +163,8 @@ async fn no_client_gets_a_message_again_when_a_session_without_a_connection_ends
         assert_eq!(all_messages(&harness, &mut laptop).await, [""; 0], "{is_acknowledged}");
     }
 }
+
+testkit::across_nodes![
+    new_messages_come_after_a_thousand_stored_ones,
+    another_client_gets_the_messages_of_an_ended_session_before_newer_ones,
+];

@@ -448,3 +448,22 @@ async fn granting_and_revoking_access_covers_every_resource() {
         assert_eq!(senders, [jid(JULIET), jid("juliet@localhost/chamber")], "{change}");
     }
 }
+
+testkit::across_nodes![
+    contacts_receive_each_presence_change,
+    contacts_receive_unavailable_presence_once_when_a_connection_drop_connection,
+    resources_of_one_account_see_each_other,
+    presence_flows_in_the_direction_of_the_subscription_only,
+    strangers_receive_no_presence,
+    presence_with_an_invalid_priority_is_refused_and_changes_nothing,
+    a_probe_by_a_contact_is_answered_for_each_resource,
+    a_probe_by_a_stranger_does_not_reveal_whether_the_account_exists,
+    a_recipient_of_directed_presence_can_ask_whether_the_client_is_still_there,
+    directed_presence_reaches_a_stranger_and_ends_with_the_session,
+    withdrawn_directed_presence_is_not_withdrawn_again,
+    an_invisible_user_is_seen_only_by_recipients_of_directed_presence,
+    a_contact_that_got_directed_presence_gets_unavailable_presence_once,
+    presence_for_a_resource_reaches_that_resource,
+    a_large_presence_is_refused,
+    granting_and_revoking_access_covers_every_resource,
+];

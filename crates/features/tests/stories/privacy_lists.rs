@@ -278,3 +278,10 @@ async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
         juliet.sends(&leave("I was here")).await;
     }
 }
+
+testkit::across_nodes![
+    a_privacy_list_blocks_its_addresses,
+    each_client_gets_changes_in_the_protocol_that_it_uses,
+    only_the_server_can_push_changes_of_privacy_lists,
+    neither_a_probe_nor_last_activity_shows_an_invisible_client,
+];

@@ -415,3 +415,10 @@ async fn invalid_requests_and_those_of_others_are_refused() {
         Condition::NotAllowed
     );
 }
+
+testkit::across_nodes![
+    a_message_for_an_offline_account_wakes_its_app,
+    only_messages_that_no_client_shows_are_announced,
+    a_slow_service_gets_later_messages_together,
+    invalid_requests_and_those_of_others_are_refused,
+];

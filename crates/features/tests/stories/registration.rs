@@ -213,3 +213,9 @@ async fn password_changes_and_account_removal_can_be_disabled() {
     let mut guest = harness.guest("guest@localhost/x").await;
     assert_eq!(refused(&mut guest, &register("<remove/>")).await, Condition::NotAllowed);
 }
+
+testkit::across_nodes![
+    a_password_change_closes_the_other_streams_of_the_account,
+    the_last_owner_cannot_remove_itself,
+    password_changes_and_account_removal_can_be_disabled,
+];

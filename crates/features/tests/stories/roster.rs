@@ -486,3 +486,13 @@ async fn a_request_that_changes_nothing_is_confirmed_by_a_push() {
     }
     romeo.receives_nothing();
 }
+
+testkit::across_nodes![
+    roster_changes_are_pushed_to_all_clients_that_requested_the_roster,
+    renaming_a_contact_keeps_the_subscription,
+    the_size_of_a_roster_is_limited,
+    rosters_of_other_accounts_cannot_be_read_or_changed,
+    clients_and_other_servers_cannot_forge_roster_pushes,
+    removing_a_contact_ends_the_subscriptions_both_ways,
+    contacts_that_the_present_rules_refuse_can_be_removed,
+];

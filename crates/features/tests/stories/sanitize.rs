@@ -124,3 +124,10 @@ async fn forged_elements_are_not_stored() {
     assert_eq!(message.matches("urn:xmpp:delay").count(), 1);
     assert!(!message.contains("1999"));
 }
+
+testkit::across_nodes![
+    forged_elements_in_the_servers_name_are_removed,
+    elements_that_a_client_may_send_are_delivered_unchanged,
+    a_delay_stated_by_a_client_gets_the_clients_address,
+    forged_elements_are_not_stored,
+];

@@ -249,3 +249,8 @@ async fn a_search_needs_a_name_and_can_be_turned_off() {
     harness.announce_settings().await;
     assert!(!harness.router.services().is_local(SERVICE));
 }
+
+testkit::across_nodes![
+    one_field_finds_the_account_name_the_full_name_and_the_email_address,
+    strangers_and_guests_cannot_search,
+];

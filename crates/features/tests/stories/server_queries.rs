@@ -180,3 +180,9 @@ async fn the_server_returns_its_uptime_and_the_own_account_zero_seconds() {
     );
     assert!(last(&mut romeo, "romeo@localhost").await.contains("seconds='0'"));
 }
+
+testkit::across_nodes![
+    contacts_see_the_last_activity_and_the_last_status,
+    strangers_do_not_see_the_last_activity,
+    a_last_activity_query_from_the_same_host_reaches_the_client,
+];

@@ -75,3 +75,9 @@ async fn accounts_announce_their_ids() {
     let answer = romeo.next_stanza().expect("an answer").to_xml();
     assert!(answer.contains("<feature var='urn:xmpp:sid:0'/>"), "{answer}");
 }
+
+testkit::across_nodes![
+    a_message_has_the_same_id_live_and_whenever_it_comes_again,
+    all_clients_of_an_account_get_the_same_id,
+    a_message_that_is_not_stored_has_no_id,
+];

@@ -205,3 +205,10 @@ async fn an_error_is_never_answered_with_an_error() {
     juliet.skips();
     juliet.receives_nothing();
 }
+
+testkit::across_nodes![
+    answers_to_iqs_do_not_reveal_whether_an_account_exists,
+    requests_of_a_stranger_reach_only_a_client_that_has_written_to_them,
+    presence_errors_do_not_reveal_whether_an_account_exists,
+    an_error_is_never_answered_with_an_error,
+];

@@ -450,3 +450,20 @@ async fn subscriptions_survive_eviction_from_the_account_cache() {
     let _romeo = harness.online(ROMEO).await;
     juliet.receives("<presence from='romeo@localhost/orchard' to='juliet@localhost'/>");
 }
+
+testkit::across_nodes![
+    a_request_is_delivered_and_approved,
+    a_declined_request_leaves_no_trace_in_the_roster,
+    a_pending_request_is_not_in_the_roster,
+    a_request_is_stored_with_its_content_until_it_is_answered,
+    a_withdrawn_request_is_deleted,
+    an_oversized_request_is_stored_without_its_content,
+    an_unsolicited_approval_has_no_effect,
+    an_approval_in_advance_answers_the_request_when_it_comes,
+    a_request_that_is_approved_at_once_does_not_stay_pending,
+    an_approval_in_advance_can_be_taken_back,
+    a_repeated_request_of_a_subscribed_contact_is_approved_at_once,
+    an_unsubscribed_user_receives_no_more_presence,
+    a_cancelled_subscription_ends_presence,
+    anonymous_users_have_no_subscriptions,
+];

@@ -245,3 +245,8 @@ async fn anonymous_users_cannot_store_data() {
         assert_eq!(refused(&mut guest, &request).await, Condition::NotAllowed, "{request}");
     }
 }
+
+testkit::across_nodes![
+    vcards_are_visible_only_to_contacts_if_configured,
+    vcards_are_visible_to_everybody_and_changed_only_by_their_owner,
+];

@@ -128,3 +128,8 @@ async fn receipts_reach_few_strangers_and_whoever_has_written_first_gets_an_answ
         assert!(!is_refused(&mut bot, &answer).await, "{answer}");
     }
 }
+
+testkit::across_nodes![
+    a_young_account_reaches_few_strangers_in_whatever_way,
+    receipts_reach_few_strangers_and_whoever_has_written_first_gets_an_answer,
+];

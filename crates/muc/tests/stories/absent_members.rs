@@ -323,3 +323,15 @@ async fn the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_fo
         assert_eq!(woken.len(), expected, "{sent:?}");
     }
 }
+
+testkit::across_nodes![
+    a_member_switches_the_messages_on_and_off_as_siskin_does,
+    only_somebody_who_could_enter_as_a_member_may_ask,
+    a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room,
+    messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for_contacts,
+    the_messages_end_with_the_membership_and_with_a_block,
+    a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_absent,
+    a_room_of_another_server_wakes_the_phone_only_after_a_registration,
+    a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server,
+    the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_for_it,
+];

@@ -225,3 +225,15 @@ async fn occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users()
         wicca.receives(&affiliated(WICCA, "hecate@localhost", affiliation));
     }
 }
+
+testkit::across_nodes![
+    a_banned_user_leaves_and_cannot_come_back,
+    a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else,
+    bans_have_limits,
+    one_refused_change_refuses_all,
+    members_come_and_go,
+    a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter,
+    lists_are_only_for_those_who_may_know_the_addresses,
+    an_administrator_cannot_ban_or_kick_herself,
+    occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users,
+];

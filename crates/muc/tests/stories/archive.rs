@@ -329,3 +329,16 @@ async fn a_flood_from_one_domain_takes_only_its_part_of_the_archive() {
     let (messages, _) = asks(&mut crone, "set", &query(&[])).await;
     assert_eq!(texts(&messages), ["friend", "new", "b", "c"]);
 }
+
+testkit::across_nodes![
+    who_may_enter_reads_the_messages_and_sees_only_nicknames,
+    a_page_ends_before_a_known_message,
+    pages_put_together_are_all_messages_in_order,
+    ids_that_the_room_does_not_have_are_refused,
+    banned_people_and_strangers_to_a_closed_room_read_nothing,
+    the_creator_of_a_new_room_reads_its_empty_archive,
+    a_room_without_an_archive_does_not_offer_one,
+    the_room_has_a_message_once_and_its_people_have_none_in_their_own_archives,
+    a_query_for_a_room_that_is_not_in_memory_is_answered_before_the_next_stanza,
+    a_flood_from_one_domain_takes_only_its_part_of_the_archive,
+];

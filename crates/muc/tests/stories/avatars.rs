@@ -47,3 +47,5 @@ async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
     hag.receives(&picture(HAG, ""));
     assert_eq!(refused(&mut hag, &read).await, Condition::ItemNotFound);
 }
+
+testkit::across_nodes![an_owner_gives_the_room_a_picture_and_everybody_can_see_it,];

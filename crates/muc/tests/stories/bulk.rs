@@ -81,3 +81,5 @@ fn limit_rate(server: &RoomHarness) {
     };
     server.settings.store(settings.into());
 }
+
+testkit::across_nodes![an_owner_writes_to_hundreds_at_once_and_each_stanza_reaches_one_occupant,];

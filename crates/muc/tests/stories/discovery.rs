@@ -280,3 +280,13 @@ async fn the_service_has_archives_and_unique_names_and_a_room_tells_its_name() {
         assert!(forms[0].find(var).is_some(), "{var}");
     }
 }
+
+testkit::across_nodes![
+    users_find_public_rooms_by_words,
+    a_room_tells_how_it_is_configured,
+    the_subject_is_only_for_those_who_may_read_the_messages,
+    occupants_are_listed_for_each_other_and_for_strangers_if_the_owner_wants_it,
+    a_room_that_is_not_in_memory_answers_from_the_database,
+    fields_have_their_registered_types_and_lists_offer_their_values,
+    the_service_has_archives_and_unique_names_and_a_room_tells_its_name,
+];

@@ -503,3 +503,23 @@ async fn entering_many_rooms_at_once_does_not_hold_up_the_session() {
     let subjects = std::iter::from_fn(|| crone.next_stanza()).filter(|stanza| stanza.to_xml().contains("<subject"));
     assert_eq!(subjects.count(), ROOMS);
 }
+
+testkit::across_nodes![
+    whoever_enters_gets_the_others_first_then_themselves_then_the_subject,
+    the_first_one_creates_the_room_and_opens_it_to_others,
+    a_creator_who_speaks_or_invites_somebody_opens_the_room,
+    a_room_whose_creator_does_not_configure_it_is_destroyed,
+    a_nickname_is_needed,
+    a_room_with_a_password_asks_for_it,
+    a_room_for_members_refuses_strangers_and_removes_those_inside,
+    a_nickname_belongs_to_one_user_and_so_do_lookalikes,
+    a_full_room_has_a_place_for_administrators,
+    a_non_anonymous_room_warns_and_shows_all_addresses,
+    a_client_that_enters_again_gets_everything_again,
+    a_client_that_is_not_in_the_room_learns_it_from_everything_it_tries,
+    old_messages_come_between_presence_and_subject,
+    old_messages_come_from_the_database_if_they_are_not_in_memory,
+    an_old_message_has_the_time_and_the_id_of_the_live_one,
+    guests_create_no_rooms_and_young_accounts_few,
+    a_registered_user_gets_the_reserved_nickname,
+];

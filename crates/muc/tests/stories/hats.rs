@@ -126,3 +126,8 @@ async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
 fn with_hats(header: &str, item: &str, hats: &str) -> String {
     presence(header, "", item, &[]).replacen("</presence>", &format!("{hats}</presence>"), 1)
 }
+
+testkit::across_nodes![
+    an_administrator_gives_a_hat_that_everybody_sees,
+    people_cannot_give_hats_to_themselves,
+];

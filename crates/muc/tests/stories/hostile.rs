@@ -201,3 +201,9 @@ async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
         Condition::NotAuthorized
     );
 }
+
+testkit::across_nodes![
+    lists_and_the_configuration_are_for_those_who_need_them,
+    invalid_requests_are_refused_with_their_condition,
+    a_protection_that_an_owner_asks_for_is_given_or_refused,
+];

@@ -170,3 +170,13 @@ fn decline(inviter: &str) -> String {
         "<message to='{ROOM}'><x xmlns='http://jabber.org/protocol/muc#user'><decline to='{inviter}'/></x></message>"
     )
 }
+
+testkit::across_nodes![
+    an_invitation_brings_the_password_and_can_be_declined,
+    only_people_in_the_room_invite_and_only_users_who_exist,
+    members_may_invite_to_a_room_for_members_if_the_owner_allows_it,
+    an_invitation_waits_for_a_user_who_is_offline,
+    an_invitation_does_not_reach_whoever_has_blocked_the_inviter,
+    declining_does_not_tell_who_is_in_the_room,
+    a_blocked_user_cannot_write_by_declining,
+];

@@ -121,3 +121,13 @@ async fn people_of_an_unreachable_server_do_not_stay() {
     wicca.receives(&gone(&bard, WICCA, LEFT, &[333]));
     wicca.receives_nothing();
 }
+
+testkit::across_nodes![
+    a_farewell_reaches_everybody,
+    whoever_goes_offline_leaves_the_room,
+    an_occupant_stays_until_the_last_device_has_left,
+    a_temporary_room_ends_with_its_last_occupant_and_a_persistent_one_does_not,
+    a_message_that_cannot_be_delivered_removes_nobody_who_is_there,
+    a_new_room_stays_while_its_creator_configures_it_on_another_device,
+    people_of_an_unreachable_server_do_not_stay,
+];

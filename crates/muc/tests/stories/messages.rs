@@ -240,3 +240,13 @@ async fn a_message_has_one_trace_however_many_occupants_get_it() {
             .contains(&"from-client(broom) refused[not-acceptable]".to_owned())
     );
 }
+
+testkit::across_nodes![
+    everybody_gets_a_message_its_sender_too,
+    all_devices_of_an_occupant_get_messages_and_may_send_them,
+    visitors_are_silent_and_strangers_are_not_heard,
+    a_message_brings_no_addresses_and_no_data_that_only_the_room_may_add,
+    chat_states_reach_everybody_and_are_not_in_the_history,
+    slow_mode_makes_participants_wait_but_not_administrators,
+    whoever_sends_too_much_is_stopped_and_the_others_are_not,
+];

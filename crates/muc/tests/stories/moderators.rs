@@ -177,3 +177,12 @@ async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
     let item = "<item affiliation='none' role='participant'><actor nick='firstwitch'/></item>";
     wicca.receives(&presence(&format!("from='{THIRD}' to='{WICCA}'"), "", item, &[]));
 }
+
+testkit::across_nodes![
+    a_kicked_occupant_learns_why_and_may_come_back,
+    only_moderators_kick_and_not_those_above_them,
+    voice_is_given_and_taken,
+    nobody_takes_the_voice_of_an_administrator,
+    a_visitor_requests_voice_and_a_moderator_decides,
+    a_decision_on_voice_may_name_the_visitor_by_the_address_alone,
+];

@@ -159,3 +159,13 @@ async fn entering_again_under_another_nickname_is_a_change() {
         "<body>hi</body>",
     ));
 }
+
+testkit::across_nodes![
+    a_new_nickname_is_announced_under_the_old_one,
+    a_nickname_of_somebody_else_is_refused,
+    a_room_can_forbid_changes,
+    availability_is_shown_to_everybody,
+    visitors_can_be_kept_from_showing_a_status,
+    a_device_can_take_the_nickname_of_the_users_other_device,
+    entering_again_under_another_nickname_is_a_change,
+];

@@ -151,3 +151,8 @@ async fn they_may_send_requests_to_the_real_addresses_that_a_non_anonymous_room_
         }
     }
 }
+
+testkit::across_nodes![
+    they_enter_speak_and_leave_when_their_server_does_not_find_them,
+    they_may_send_requests_to_the_real_addresses_that_a_non_anonymous_room_shows,
+];

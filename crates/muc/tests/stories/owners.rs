@@ -226,3 +226,12 @@ async fn administrators_of_the_server_can_do_what_an_owner_can() {
     wicca.sends(&configure(&[("muc#roomconfig_roomname", "Coven")])).await;
     wicca.receives(&notice(WICCA, &[104]));
 }
+
+testkit::across_nodes![
+    everything_is_as_before_after_the_room_was_unloaded,
+    only_owners_configure_and_a_bad_form_changes_nothing,
+    occupants_learn_of_changes_that_concern_their_privacy,
+    occupants_with_an_invisible_role_vanish_and_come_back,
+    ownership_is_shared_but_never_lost,
+    a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address,
+];

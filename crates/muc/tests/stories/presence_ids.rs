@@ -57,3 +57,5 @@ async fn the_creator_who_leaves_a_locked_room_gets_the_id_and_the_own_status() {
          </x></presence>"
     ));
 }
+
+testkit::across_nodes![each_presence_comes_back_with_its_id,];

@@ -199,3 +199,12 @@ async fn the_trace_of_a_private_message_says_that_the_room_has_passed_it_on() {
     let ways = testkit::traces::ways(&server.harness.router, WICCA, crate::support::ROOM).await;
     assert!(ways.iter().any(|way| way.ends_with(" passed-on-by-room")), "{ways:?}");
 }
+
+testkit::across_nodes![
+    a_private_message_reaches_all_devices_of_one_occupant,
+    private_messages_need_two_occupants_and_the_right_type,
+    a_blocked_user_cannot_write_to_those_who_see_the_address,
+    a_room_limits_who_may_write_privately,
+    a_private_message_for_several_devices_is_archived_once_with_one_id,
+    the_sender_learns_that_a_quota_has_refused_a_private_message,
+];

@@ -186,3 +186,15 @@ async fn a_request_whose_id_would_become_too_long_is_refused() {
     let passed_on = wicca.next_stanza().expect("the request").to_xml();
     assert!(protocol::Stanza::parse(passed_on.as_bytes()).is_ok());
 }
+
+testkit::across_nodes![
+    an_answer_finds_the_device_that_asked_and_nobody_learns_an_address,
+    an_answer_names_no_real_address,
+    requests_need_two_occupants_and_the_owners_consent,
+    the_room_answers_a_ping_to_the_own_nickname,
+    a_vcard_request_is_answered_by_the_server_and_not_by_the_client,
+    a_public_node_of_an_occupant_is_read_through_the_room,
+    an_answer_does_not_tell_whether_a_guessed_address_is_right,
+    a_vcard_names_no_real_address,
+    a_request_whose_id_would_become_too_long_is_refused,
+];

@@ -139,3 +139,11 @@ async fn nobody_registers_with_a_room_that_is_not_open_yet() {
     let mut hag = server.online(HAG).await;
     assert_eq!(refused(&mut hag, &register("hag")).await, Condition::ItemNotFound);
 }
+
+testkit::across_nodes![
+    a_member_registers_an_own_nickname,
+    a_room_can_refuse_registration,
+    an_administrator_decides_who_becomes_a_member_of_a_room_for_members,
+    nobody_gets_more_rights_by_registering,
+    nobody_registers_with_a_room_that_is_not_open_yet,
+];

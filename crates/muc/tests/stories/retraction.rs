@@ -164,3 +164,10 @@ async fn marks_that_only_a_room_makes_are_not_passed_on() {
         wicca.receives(&groupchat(THIRD, WICCA, &format!("<body>hi</body>{kept}")));
     }
 }
+
+testkit::across_nodes![
+    people_take_back_their_own_messages,
+    the_old_form_takes_back_own_messages_by_either_id,
+    a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both,
+    marks_that_only_a_room_makes_are_not_passed_on,
+];

@@ -213,3 +213,8 @@ async fn new_rooms_have_the_defaults_of_the_server() {
     let item = format!("affiliation='member' role='participant' jid='{HAG}'");
     hag.receives(&present(THIRD, HAG, &item, &[110]));
 }
+
+testkit::across_nodes![
+    no_client_can_send_the_requests_of_the_server,
+    new_rooms_have_the_defaults_of_the_server,
+];

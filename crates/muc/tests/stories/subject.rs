@@ -102,3 +102,9 @@ async fn a_very_large_subject_is_refused() {
         wicca.receives_nothing();
     }
 }
+
+testkit::across_nodes![
+    a_subject_alone_changes_the_subject_and_anything_else_is_a_message,
+    participants_may_change_the_subject_if_the_owner_wants_it,
+    a_very_large_subject_is_refused,
+];

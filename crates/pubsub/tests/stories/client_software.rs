@@ -263,3 +263,11 @@ async fn friends_comment_on_a_post() {
     )
     .await;
 }
+
+testkit::across_nodes![
+    omemo_keys_are_for_everybody,
+    clients_share_a_list_of_keys_in_each_order,
+    a_node_can_be_opened_after_the_first_publication,
+    clients_agree_about_private_nodes,
+    friends_comment_on_a_post,
+];

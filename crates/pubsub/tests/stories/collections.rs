@@ -131,3 +131,5 @@ async fn impossible_collections_are_refused() {
     let own = set(HERS, &format!("<create node='x'/><configure>{config}</configure>"));
     assert_eq!(ask(&mut juliet, &own).await, "feature-not-implemented unsupported");
 }
+
+testkit::across_nodes![impossible_collections_are_refused,];

@@ -440,3 +440,13 @@ async fn very_large_bookmarks_are_not_copied_for_old_clients() {
         );
     }
 }
+
+testkit::across_nodes![
+    old_and_new_clients_have_the_same_bookmarks,
+    an_account_without_bookmarks_has_an_empty_list,
+    the_old_node_is_a_view_of_the_bookmarks,
+    a_published_picture_is_in_the_vcard_and_in_presence,
+    a_picture_in_a_vcard_is_published,
+    a_picture_for_contacts_is_not_in_the_vcard_for_strangers,
+    the_hash_of_a_private_picture_is_not_in_presence,
+];

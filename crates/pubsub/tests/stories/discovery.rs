@@ -231,3 +231,8 @@ async fn nodes_are_not_called_missing_while_the_database_does_not_answer() {
         assert_eq!(answer, "internal-server-error text", "{kind} of '{node}'");
     }
 }
+
+testkit::across_nodes![
+    nodes_are_listed_to_those_who_may_read_them,
+    the_nodes_of_an_account_are_for_its_contacts,
+];

@@ -59,3 +59,5 @@ async fn invalid_and_very_long_values_are_refused() {
     let items = get(HERS, "<items node='urn:x:b'/>");
     assert_eq!(ask(&mut juliet, &items).await, "item-not-found");
 }
+
+testkit::across_nodes![nobody_publishes_in_the_name_of_another,];

@@ -163,3 +163,8 @@ async fn very_long_addresses_get_no_affiliation_and_no_subscription() {
     let own = format!("<subscribe node='news' jid='juliet@localhost/{}'/>", "r".repeat(300));
     assert_eq!(ask(&mut juliet, &set(SERVICE, &own)).await, "policy-violation text");
 }
+
+testkit::across_nodes![
+    a_node_has_a_limited_number_of_items_and_subscriptions,
+    one_entity_has_a_limited_number_of_subscriptions_to_a_node,
+];

@@ -169,3 +169,11 @@ async fn only_users_of_this_server_create_nodes() {
         "item-not-found"
     );
 }
+
+testkit::across_nodes![
+    only_owners_manage_a_node,
+    subscribers_are_told_what_owners_do,
+    affiliations_give_and_take_rights,
+    an_outcast_loses_the_subscription,
+    only_users_of_this_server_create_nodes,
+];

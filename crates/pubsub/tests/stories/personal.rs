@@ -417,3 +417,17 @@ async fn strangers_on_other_servers_are_not_asked_for_their_interests() {
         "{received:?}"
     );
 }
+
+testkit::across_nodes![
+    an_item_reaches_interested_clients_of_the_account_and_its_contacts,
+    a_contact_whose_subscription_has_ended_reads_nothing_more,
+    a_blocked_contact_gets_nothing,
+    a_blocked_contact_keeps_the_subscription_to_a_node,
+    a_whitelist_lets_only_its_members_read,
+    a_node_with_a_damaged_configuration_is_closed,
+    a_roster_group_decides_who_reads,
+    a_stranger_learns_nothing_from_errors,
+    an_open_node_is_for_everybody,
+    guests_have_no_nodes,
+    a_deleted_account_has_no_nodes_and_no_subscriptions,
+];

@@ -277,3 +277,9 @@ async fn publish_options_are_checked() {
     .await;
     assert!(config.contains("<value>whitelist</value>"), "{config}");
 }
+
+testkit::across_nodes![
+    subscribers_are_told_of_new_and_removed_items,
+    publishers_change_only_their_own_items,
+    a_node_that_keeps_no_items_is_never_full,
+];

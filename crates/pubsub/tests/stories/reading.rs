@@ -140,3 +140,5 @@ async fn a_new_configuration_holds_at_once() {
     .await;
     assert_eq!(ask(&mut tybalt, &request).await, "not-allowed closed-node");
 }
+
+testkit::across_nodes![the_access_model_decides_who_reads, a_new_configuration_holds_at_once,];

@@ -136,3 +136,8 @@ async fn a_new_node_has_nothing_of_a_deleted_one() {
         assert_eq!(others.matches("<item ").count(), 15, "{others}");
     }
 }
+
+testkit::across_nodes![
+    followers_learn_of_every_way_in_which_an_item_goes,
+    a_new_node_has_nothing_of_a_deleted_one,
+];

@@ -442,3 +442,10 @@ async fn a_wish_for_protection_that_cannot_be_read_is_refused() {
     let configure = owner_set(HERS, &format!("<configure node='n'>{}</configure>", x("", &model)));
     assert_eq!(ask(&mut juliet, &configure).await, "bad-request text invalid-options");
 }
+
+testkit::across_nodes![
+    strangers_get_a_part_of_the_subscriptions_to_an_account_and_a_domain_a_part_of_that,
+    a_domain_gets_a_part_of_the_subscriptions_at_the_service,
+    a_blocked_user_does_not_write_by_way_of_the_service,
+    a_private_vcard4_is_not_in_the_old_vcard_or_in_the_search,
+];

@@ -302,3 +302,15 @@ async fn contacts_stay_subscribed_when_a_node_becomes_theirs() {
     romeo.receives(&notice(SERVICE, ROMEO_BARE, "diary", "1"));
     tybalt.receives_nothing();
 }
+
+testkit::across_nodes![
+    a_subscription_lasts_until_it_is_ended,
+    wrong_subscriptions_are_refused_with_the_reason,
+    a_new_subscriber_gets_the_last_item,
+    an_owner_approves_subscriptions,
+    a_subscriber_cannot_approve_himself,
+    an_account_approves_subscriptions_to_its_own_nodes,
+    owners_change_the_subscriptions_of_others,
+    nobody_is_subscribed_by_a_user_whom_they_have_blocked,
+    contacts_stay_subscribed_when_a_node_becomes_theirs,
+];
