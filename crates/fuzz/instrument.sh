@@ -3,7 +3,7 @@
 # Dependencies get none, so the fuzzer spends its time on our code. These options need no nightly compiler.
 case "${CARGO_CRATE_NAME:-}" in
 # Programs that run during the build do not contain libFuzzer.
-"" | build_script_build | text_macros) exec "$@" ;;
+"" | build_script_build | macros) exec "$@" ;;
 esac
 exec "$@" -Cpasses=sancov-module \
     -Cllvm-args=-sanitizer-coverage-level=3 \

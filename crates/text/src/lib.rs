@@ -20,7 +20,7 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use constant::StaticText;
-pub use text_macros::text;
+pub use macros::text;
 
 /// A message. Create it with [`text!`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

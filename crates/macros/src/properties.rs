@@ -7,9 +7,7 @@ use syn::{
     parse_macro_input, punctuated::Punctuated,
 };
 
-/// Implements `Properties` and `Default` for a struct of settings.
-#[proc_macro_derive(Properties, attributes(property, properties, default, effects))]
-pub fn derive(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+pub(crate) fn derive(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
     expand(&input).unwrap_or_else(Error::into_compile_error).into()
 }

@@ -4,13 +4,7 @@ use std::collections::BTreeMap;
 
 use proc_macro::{Delimiter, Group, Literal, Span, TokenStream, TokenTree};
 
-/// Creates a `Text` from an English template: `text!("{file} is valid for {domain}")`.
-///
-/// A value is the variable with the name in braces, or follows the template: `text!("number {id}", id = node.id())`. It
-/// is a message that can be translated, or anything that implements `Display`. Without values, the macro can be used in
-/// constants.
-#[proc_macro]
-pub fn text(input: TokenStream) -> TokenStream {
+pub(crate) fn generate(input: TokenStream) -> TokenStream {
     expand(input).unwrap_or_else(|Wrong(span, why)| error(span, &why))
 }
 
