@@ -1,6 +1,6 @@
 //! Items 128, 129 and 133: small stanzas that cause much work, and rosters of maximum size.
 
-use limits::Rate;
+use base::limits::Rate;
 use protocol::{Jid, StreamCondition, StreamError};
 use storage::{RosterEdit, RosterItem, Subscription};
 use testkit::server::Server;

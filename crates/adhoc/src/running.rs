@@ -121,7 +121,7 @@ impl Running {
 
 /// A random session id that others cannot guess.
 pub(super) fn new_id() -> String {
-    URL_SAFE_NO_PAD.encode(secure_random::bytes::<16>())
+    URL_SAFE_NO_PAD.encode(base::random::bytes::<16>())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
 
-use limits::{Bound, Budget, Limit, Unit};
+use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Accounts, Core, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict, catch_panic,
@@ -296,6 +296,6 @@ fn notice(senders: &[HeldSender]) -> String {
 fn log_failure(result: Result<(), StorageError>) {
     if let Err(error) = result {
         tracing::warn!(target: "router", %error, "could not check held messages; retrying at the user's next login");
-        monitoring::DATABASE_ERRORS.increment();
+        base::metrics::DATABASE_ERRORS.increment();
     }
 }

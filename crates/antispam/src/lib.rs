@@ -15,7 +15,7 @@ mod young;
 use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
-use limits::Limit;
+use base::limits::Limit;
 use protocol::{Jid, StanzaError};
 use router::{AbuseControl, Account, Core, Router};
 

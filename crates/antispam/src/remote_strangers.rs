@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use router::{
     Account, ContentBarrier, Core, Flow, Router, Services, StanzaView, Tracer, Trust, TrustPolicy, Verdict,

@@ -7,7 +7,7 @@ mod table;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::{
     Account, ContentBarrier, Core, Flow, Forwarder, Hosts, Router, StanzaView, Trust, TrustPolicy, Verdict,
@@ -48,7 +48,7 @@ pub struct SenderList {
 #[derive(Serialize, Deserialize)]
 struct ListSenders;
 
-rpc::requests! {
+base::rpc::requests! {
     "senders.list": ListSenders => Vec<SenderCounts>;
 }
 

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
     Account, Accounts, ContentBarrier, Core, Flow, Hosts, Router, Services, Session, StanzaView, TrustPolicy, Verdict,
@@ -193,7 +193,7 @@ impl YoungQuotas {
     async fn count_daily(&self, account: &Account, limit: &Limit, amount: u64, max: u32) -> Result<bool, StanzaError> {
         let used = YoungUse {
             quota: &quota_of(account, limit),
-            target: &secure_random::hex_id(),
+            target: &base::random::hex_id(),
             amount: i64::try_from(amount).unwrap_or(i64::MAX),
             max: max.into(),
             period: DAY,

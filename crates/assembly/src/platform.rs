@@ -60,7 +60,7 @@ impl Platform {
         storage::substitute_clock(Some(Arc::clone(&self.clock)));
         cluster::substitute_lease_clock(Some(Instant::now()));
         let random = Arc::clone(&self.random);
-        secure_random::substitute_random(Some(Box::new(move |buffer: &mut [u8]| random.fill(buffer))));
+        base::random::substitute_random(Some(Box::new(move |buffer: &mut [u8]| random.fill(buffer))));
         transport::substitute_network(self.network.clone());
         PlatformGuard(PhantomData)
     }
@@ -118,7 +118,7 @@ impl Drop for PlatformGuard {
     fn drop(&mut self) {
         storage::substitute_clock(None);
         cluster::substitute_lease_clock(None);
-        secure_random::substitute_random(None);
+        base::random::substitute_random(None);
         transport::substitute_network(None);
         IS_INSTALLED.set(false);
     }
@@ -130,10 +130,10 @@ mod tests {
 
     use std::net::Ipv4Addr;
 
+    use base::settings::Current;
     use cluster::link::LinkSettings;
     use jiff::Timestamp;
     use protocol::{ns, xep::datetime};
-    use setting::Current;
     use testkit::{server::HOST, virtual_network::LocalNetwork};
     use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -231,11 +231,11 @@ mod tests {
         let socket = tokio::net::TcpStream::connect(server.starttls).await.unwrap();
         let header = open_stream(socket).await;
         assert!(header.contains("BwcHBwcHBwcHBwcHBwcHBw"), "{header}");
-        let on_other_thread = std::thread::spawn(secure_random::bytes::<16>).join().unwrap();
+        let on_other_thread = std::thread::spawn(base::random::bytes::<16>).join().unwrap();
         assert_ne!(on_other_thread, [7; 16]);
 
         drop(guard);
-        assert_ne!(secure_random::bytes::<16>(), [7; 16]);
+        assert_ne!(base::random::bytes::<16>(), [7; 16]);
     }
 
     #[tokio::test]

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use antispam::Antispam;
 use anyhow::Context as _;
 use auth::Authenticator;
+use base::settings::{Current, Live};
 use cluster::ClusteredCache;
 use features::RoomArchives;
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
 use router::{Feature, Router};
-use setting::{Current, Live};
 use storage::{Host, Storage};
 use transport::{Certificates, TlsServer};
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use limits::{Batcher, Budget, UNLIMITED};
+use base::limits::{Batcher, Budget, UNLIMITED};
 use parking_lot::RwLock;
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
@@ -442,9 +442,9 @@ pub(crate) fn unavailable(error: &StorageError) -> Failure {
 }
 
 pub(crate) fn count_failure(condition: FailureCondition) {
-    monitoring::AUTH_FAILURES.with(condition.as_str()).increment();
+    base::metrics::AUTH_FAILURES.with(condition.as_str()).increment();
 }
 
 pub(crate) fn count_success(mechanism: &'static str) {
-    monitoring::AUTH_SUCCESSES.with(mechanism).increment();
+    base::metrics::AUTH_SUCCESSES.with(mechanism).increment();
 }

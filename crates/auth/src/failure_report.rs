@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use limits::{Batches, Bound, Limit, Unit};
+use base::limits::{Batches, Bound, Limit, Unit};
 use protocol::Jid;
 use storage::{AccountId, FailedLogin, LoginFailure};
 

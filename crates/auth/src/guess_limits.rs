@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
 use storage::LoginFailure;
 use tokio::time::timeout;
@@ -159,11 +159,11 @@ impl Exchange {
         let alarm = lockout.record_failed_login(attempt, (account, is_moving_in), guess, now, &settings);
         if alarm.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to many accounts; address blocked temporarily");
-            monitoring::AUTH_ADDRESS_BLOCKS.increment();
+            base::metrics::AUTH_ADDRESS_BLOCKS.increment();
         }
         if alarm.is_account_delayed {
             tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing against an account; tries from this address are delayed");
-            monitoring::AUTH_ACCOUNT_DELAYS.increment();
+            base::metrics::AUTH_ACCOUNT_DELAYS.increment();
         }
         // An account that has logged in from a blocked address may still be tried there. The answer must not show that.
         if is_blocked {

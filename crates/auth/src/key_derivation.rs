@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
 
@@ -65,7 +65,7 @@ impl KeyDerivationPool {
         queue: usize,
     ) -> Result<Vec<DerivedKeys>, Busy> {
         self.shares.resize(UNLIMITED, queue.div_ceil(SHARES));
-        let _share = self.shares.take(limits::current_client(), 1).await;
+        let _share = self.shares.take(base::limits::current_client(), 1).await;
         let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits());
         let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_refusal())?;
         let core = Arc::clone(&self.cores).acquire_owned().await;

@@ -95,7 +95,7 @@ pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
 use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &admission::PENDING,
     &failure_report::UNWRITTEN,
     &guess_limits::CONCURRENT_GUESSES,

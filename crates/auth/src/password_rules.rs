@@ -1,6 +1,6 @@
 //! Rules for the passwords that people choose. Passwords of imported accounts are not checked.
 
-use setting::{Check, Properties, StaticText};
+use base::settings::{Check, Properties, StaticText};
 use std::sync::Arc;
 
 use crate::{Authenticator, PasswordError};

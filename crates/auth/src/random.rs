@@ -12,7 +12,7 @@ pub struct SystemRandom;
 
 impl Random for SystemRandom {
     fn fill(&self, buffer: &mut [u8]) {
-        secure_random::fill(buffer);
+        base::random::fill(buffer);
     }
 }
 

@@ -9,9 +9,11 @@
 use jiff::Timestamp;
 use std::net::IpAddr;
 
-use limits::{Bound, Limit, Unit};
+use base::{
+    limits::{Bound, Limit, Unit},
+    settings::Properties,
+};
 use protocol::Jid;
-use setting::Properties;
 use storage::{
     AccountId, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration, OriginKind,
     RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
@@ -231,7 +233,7 @@ impl PreparedRegistration<'_> {
             refusal => return Err(self.refuse(&refusal)),
         };
         let is_waiting = self.lock.is_some();
-        monitoring::REGISTRATIONS.increment();
+        base::metrics::REGISTRATIONS.increment();
         tracing::info!(
             target: "registration", account = %self.applicant.jid, address = %self.applicant.address,
             source = self.source.word(), invited_by = self.registration.invited_by, is_waiting,

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
+use base::settings::{Check, DAY, Properties, StaticText};
 use data_encoding::HEXLOWER;
 use protocol::Jid;
-use setting::{Check, DAY, Properties, StaticText};
 use storage::Lookalikes;
 use transport::Network;
 

@@ -20,7 +20,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 /// Creates a secret.
 #[must_use]
 pub fn secret() -> Vec<u8> {
-    secure_random::bytes::<SECRET_BYTES>().to_vec()
+    base::random::bytes::<SECRET_BYTES>().to_vec()
 }
 
 /// Secret in groups of letters, for typing into an app.

@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
+use base::settings::Live;
 use files::Files;
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use jiff::Timestamp;
-use setting::Live;
 use storage::{BackupRecord, ClockStatus, Storage, StorageError};
 use text::{Text, Translatable, text};
 use tokio::sync::Notify;

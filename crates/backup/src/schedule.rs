@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use base::jobs::{Done, Job, MINUTE, Outcome};
 use futures_util::stream;
 use jiff::Timestamp;
-use jobs::{Done, Job, MINUTE, Outcome};
 use parking_lot::Mutex;
 use storage::StorageError;
 use text::{StaticText, text};

@@ -5,8 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::settings::{Check, Properties, SHORT};
 use files::S3Settings;
-use setting::{Check, Properties, SHORT};
 use text::StaticText;
 use url::{Host, Url};
 

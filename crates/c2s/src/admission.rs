@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::timeout};
 

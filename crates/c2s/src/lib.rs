@@ -34,7 +34,7 @@ use std::sync::{Arc, Weak, atomic::AtomicBool};
 
 use arc_swap::ArcSwap;
 use auth::Authenticator;
-use limits::KeyedRate;
+use base::limits::KeyedRate;
 use protocol::{StreamError, ns, stream::Limits, xep::Xep};
 use router::{Router, Session};
 use storage::LogId;
@@ -51,7 +51,7 @@ use pending_logins::PendingLogins;
 use resume::Resumptions;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&session::BYTES, &pending_logins::PENDING, &admission::LOGIN_STEPS];
+pub const LIMITS: &[&base::limits::Limit] = &[&session::BYTES, &pending_logins::PENDING, &admission::LOGIN_STEPS];
 
 /// XEPs about client streams.
 pub const XEPS: &[Xep] = &[
@@ -243,7 +243,7 @@ fn refused_stream(refusal: Refusal) -> String {
 async fn close(mut connection: Box<dyn Connection>, error: Option<&StreamError>) {
     if let Some(error) = error {
         let condition = error.condition.as_str();
-        monitoring::C2S_STREAM_ERRORS.with(condition).increment();
+        base::metrics::C2S_STREAM_ERRORS.with(condition).increment();
         tracing::debug!(target: "c2s", condition, text = error.text.as_deref(), "stream error");
         connection.write_error(error);
     }

@@ -103,7 +103,7 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
         end(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
-    monitoring::C2S_STREAMS_MOVED.increment();
+    base::metrics::C2S_STREAMS_MOVED.increment();
     bound.management = Some(StreamManagement {
         outbox: Outbox::with_counters(state.acked, state.received),
         resumption: Some(server.resumptions.insert(id.to_owned(), &bound.session)),

@@ -20,8 +20,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use base::limits::{Bound, Limit, Unit};
 use jiff::Timestamp;
-use limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Delivery, InboxEvent, slow_reader};
 use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, random_id};

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use limits::Rate;
+use base::{
+    limits::Rate,
+    settings::{DAY, Properties},
+};
 use protocol::stream::Limits;
 use router::ConflictPolicy;
-use setting::{DAY, Properties};
 use stream::Timeouts;
 use transport::Network;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use jobs::{Done, Job};
+use base::jobs::{Done, Job};
 use ops::OpsError;
 use storage::{Changes, StoredCertificate};
 use text::{StaticText, text};

@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use ops::{
-    setting::{Value, is_secret_name},
+    settings::{Value, is_secret_name},
     sources::{SetSource, SourceChange, TestSource, printout},
 };
 

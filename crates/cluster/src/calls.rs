@@ -1,11 +1,11 @@
-//! Carries [`rpc`] requests to one, some or all nodes, and runs the incoming ones.
+//! Carries [`base::rpc`] requests to one, some or all nodes, and runs the incoming ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::rpc::{Handlers, Request, RpcError};
 use bytes::Bytes;
 use futures_util::future::join;
-use rpc::{Handlers, Request, RpcError};
 use text::text;
 use tokio::runtime::Handle;
 use tokio::time;
@@ -57,7 +57,7 @@ impl Endpoint {
             }
         };
 
-        let request = rpc::encode_request(request);
+        let request = base::rpc::encode_request(request);
         let local = async {
             if !includes_me {
                 return None;
@@ -75,7 +75,7 @@ impl Endpoint {
 
         let responses = local.into_iter().chain(remote);
         responses
-            .map(|(node, response)| (node, rpc::decode_response::<R>(node.0, response)))
+            .map(|(node, response)| (node, base::rpc::decode_response::<R>(node.0, response)))
             .collect()
     }
 
@@ -87,7 +87,7 @@ impl Endpoint {
             .spawn(async move { handlers.handle(from.0, request).await });
         handling
             .await
-            .unwrap_or_else(|_| rpc::encode_failure(text!("the request caused a panic")))
+            .unwrap_or_else(|_| base::rpc::encode_failure(text!("the request caused a panic")))
     }
 }
 

@@ -235,7 +235,7 @@ async fn call_listener(listener: &Listener, event: Event) {
         Ok(Err(_)) => "it panicked".to_owned(),
         Err(_) => format!("it did not finish within {TIMEOUT:?}"),
     };
-    monitoring::CLUSTER_EVENT_FAILURES.increment();
+    base::metrics::CLUSTER_EVENT_FAILURES.increment();
     tracing::error!(target: "cluster", listener = name, problem, ?event, "a listener for cluster events failed");
 }
 

@@ -7,7 +7,7 @@
 //! | the clustered cache and its [`tables`] | `cache` ([`ClusteredCache`], [`Directory`], [`Entries`]) |
 //! | one owner for each key, such as a chat room | `cache` ([`Claims`], [`Claim`]) |
 //! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
-//! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the crate [`rpc`] |
+//! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the module [`base::rpc`] |
 //! | replicated state: members and cache entries | `state` |
 //! | Raft consensus | `raft` |
 //! | leases: which nodes may act, and until when | `lease`, and this crate's README |

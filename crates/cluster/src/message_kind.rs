@@ -12,7 +12,7 @@ pub(crate) const LEAVE: u8 = 5;
 pub(crate) const STAND: u8 = 6;
 /// Keys of the registered servers, for nodes that cannot read the database. One-way.
 pub(crate) const KEYS: u8 = 8;
-/// An [`rpc::Request`].
+/// An [`base::rpc::Request`].
 pub(crate) const RPC: u8 = 9;
 
 #[cfg(test)]

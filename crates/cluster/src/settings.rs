@@ -1,7 +1,7 @@
 //! Cluster settings for operators.
 
 use crate::discovery;
-use setting::{DAY, Properties};
+use base::settings::{DAY, Properties};
 
 /// Cluster settings. They are system properties, the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

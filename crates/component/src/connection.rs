@@ -2,8 +2,8 @@
 
 use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
+use base::limits::{Bound, Budget, Full, Limit, Permit, Rate, Unit};
 use cluster::Claim;
-use limits::{Bound, Budget, Full, Limit, Permit, Rate, Unit};
 use protocol::{
     Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Limits, Malformed},
@@ -292,7 +292,7 @@ impl ComponentStream<'_> {
             self.stream.connection().refuse(&stanza, &error);
             return Ok(());
         }
-        monitoring::COMPONENT_STANZAS_RECEIVED.increment();
+        base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
         let privileged = Privileged::of(self.server, domain, &stanza);
         let Some((sender, privileged)) = privileged.and_then(|it| Some((it.sender(&stanza)?.clone(), it))) else {
             return self.queues.push(stanza).await;

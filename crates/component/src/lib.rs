@@ -43,7 +43,7 @@ use outage::Outages;
 use service::ComponentService;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
+pub const LIMITS: &[&base::limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
 
 /// XEPs about components.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6"), Xep(356, "0.4.1")];

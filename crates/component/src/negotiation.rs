@@ -38,7 +38,7 @@ pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, ad
         Ok(domain) => connection::serve(&server, negotiation.connection, domain, address).await,
         Err(ConnectionError::Stream(error)) => {
             let condition = error.condition.as_str();
-            monitoring::COMPONENT_NEGOTIATIONS_FAILED.with(condition).increment();
+            base::metrics::COMPONENT_NEGOTIATIONS_FAILED.with(condition).increment();
             tracing::warn!(
                 target: "component", %address, condition, text = error.text.as_deref(), "a component was refused"
             );

@@ -24,7 +24,7 @@ enum Message<'a> {
     Close(&'a str),
 }
 
-rpc::message!(NAME, Message<'_>);
+base::rpc::message!(NAME, Message<'_>);
 
 /// Error for stanzas to a component that is not connected.
 pub(crate) fn not_connected() -> StanzaError {
@@ -42,7 +42,7 @@ impl Service for ComponentService {
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
             Some(server) => {
-                monitoring::COMPONENT_STANZAS_SENT.increment();
+                base::metrics::COMPONENT_STANZAS_SENT.increment();
                 server.send(&flow.stanza)
             }
             None => Err(not_connected()),
@@ -83,7 +83,7 @@ impl Service for ComponentService {
 
     async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
         let Some(server) = self.0.upgrade() else { return };
-        match rpc::decode(node, &message) {
+        match base::rpc::decode(node, &message) {
             Some(Message::Stanza(xml)) => {
                 let Ok(stanza) = Stanza::parse(xml) else { return };
                 let pushed = match server.router.retry_time(&stanza).is_zero() {
@@ -105,7 +105,7 @@ impl Service for ComponentService {
     async fn messages_undelivered(&self, _cx: &Context, node: u64, messages: Vec<Bytes>) {
         let Some(server) = self.0.upgrade() else { return };
         for message in messages {
-            if let Some(Message::Stanza(xml)) = rpc::decode(node, &message)
+            if let Some(Message::Stanza(xml)) = base::rpc::decode(node, &message)
                 && let Ok(stanza) = Stanza::parse(xml)
             {
                 server.take_back(&stanza).await;

@@ -3,13 +3,13 @@
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use base::settings::{Check, Properties, StaticText};
 use protocol::Jid;
-use setting::{Check, Properties, StaticText};
 
 use crate::Privileges;
 
 /// Settings that may change at any time. After a change, call [`Server::register`](crate::Server::register).
-pub type LiveSettings = setting::Live<Settings>;
+pub type LiveSettings = base::settings::Live<Settings>;
 
 /// Maximum length of a secret.
 const SECRET_BYTES_MAX: usize = 200;

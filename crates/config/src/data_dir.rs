@@ -97,7 +97,7 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(self.unusable(error)),
         }
-        let key = secure_random::hex_id();
+        let key = base::random::hex_id();
         // Renamed into place, so that an interrupted start leaves no incomplete file.
         let draft = self.path.join("server_key.new");
         fs::write(&draft, &key).map_err(|error| self.unusable(error))?;

@@ -71,7 +71,7 @@ fn secret_of(name: &str) -> Option<&str> {
     let key = |name: &str| KEYS.iter().find(|key| key.setting.name == name);
     let secret = name.strip_suffix("_file").filter(|_| key(name).is_none())?;
     let is_secret = match secret.strip_prefix("properties.") {
-        Some(property) => setting::is_secret_name(property),
+        Some(property) => base::settings::is_secret_name(property),
         None => key(secret)?.is_secret(),
     };
     is_secret.then_some(secret)

@@ -1,6 +1,6 @@
 //! A field of the configuration, with the name, description and range of its key.
 
-use setting::{BadValue, Kind, Slot, Value};
+use base::settings::{BadValue, Kind, Slot, Value};
 use text::Translatable;
 
 use crate::Config;

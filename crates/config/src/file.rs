@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use setting::Value;
+use base::settings::Value;
 use toml::{
     Spanned,
     de::{DeTable, DeValue},

@@ -3,9 +3,9 @@
 
 use std::net::SocketAddr;
 
+use base::settings::{Check, Kind};
 use cluster::discovery::HostPorts;
 use protocol::Jid;
-use setting::{Check, Kind};
 use text::StaticText;
 
 use super::{Config, Ports};
@@ -330,7 +330,7 @@ const fn key(
     name: &'static str,
     doc: &'static str,
     kind: Kind,
-    slot: fn(&mut Config) -> &mut dyn setting::Slot,
+    slot: fn(&mut Config) -> &mut dyn base::settings::Slot,
 ) -> Key {
     Key {
         setting: Setting { name, doc, kind, slot },

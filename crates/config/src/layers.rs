@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use setting::{Catalogue, Value, nearest};
+use base::settings::{Catalogue, Value, nearest};
 use storage::DatabaseKind;
 
 use super::{Config, Problem, ProblemKind, Problems, environment, file, keys::KEYS, keys::Key, problem::is_in_section};
@@ -197,7 +197,7 @@ impl<'a> Loader<'a> {
             return Err(ProblemKind::UnknownProperty { name, nearest });
         };
         let bad = |value: String| ProblemKind::BadValue {
-            value: if setting::is_secret_name(&name) {
+            value: if base::settings::is_secret_name(&name) {
                 "****".to_owned()
             } else {
                 value
@@ -280,7 +280,9 @@ fn set(key: &Key, config: &mut Config, given: &RawSetting) -> Result<(), Problem
     };
     let value = match &given.value {
         // A single value is allowed instead of a list: `listen = "127.0.0.1:5222"`, `domain = "localhost"`.
-        RawValue::Typed(Value::Text(text)) if matches!(kind, setting::Kind::List(_)) => Value::List(vec![text.clone()]),
+        RawValue::Typed(Value::Text(text)) if matches!(kind, base::settings::Kind::List(_)) => {
+            Value::List(vec![text.clone()])
+        }
         RawValue::Typed(value) => value.clone(),
         RawValue::Text(text) => kind.parse(text).map_err(|_| bad(format!("{text:?}")))?,
         RawValue::Unsupported(text) => return Err(bad(text.clone())),

@@ -1,5 +1,5 @@
 //! The configuration: settings that the server needs before it can read its database. All other settings are system
-//! properties (see the crate `setting`).
+//! properties (see the module `base::settings`).
 //!
 //! | to find | look in |
 //! |---|---|

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use base::settings::Live;
 use certificates::Origins;
 use cluster::link::LinkSettings;
 use ops::properties::{Pinned, Pins, Properties};
 use sealing::{KeyFile, Sealing};
-use setting::Live;
 use storage::Storage;
 
 use crate::{Config, Configuration, DataDir, Origin};

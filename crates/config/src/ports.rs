@@ -2,9 +2,9 @@
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
-use setting::Value;
+use base::settings::Value;
 
-use setting::Slot;
+use base::settings::Slot;
 
 /// One port, or a range of which the first free port is used. 0 alone means any free port.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! `hearth config show`: all effective values with their origins.
 
+use base::settings::Value;
 use serde::Serialize;
-use setting::Value;
 
 use super::{Configuration, keys::KEYS};
 
@@ -32,7 +32,7 @@ pub fn show(configuration: &Configuration) -> Vec<ShownKey> {
     });
     let pins = configuration.pins.iter().map(|pin| ShownKey {
         name: format!("properties.{}", pin.name),
-        value: if setting::is_secret_name(&pin.name) {
+        value: if base::settings::is_secret_name(&pin.name) {
             Value::Text("****".to_owned())
         } else {
             pin.value.clone()

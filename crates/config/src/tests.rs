@@ -3,7 +3,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use setting::{Applies, Catalogue, Check, Declaration, Kind, Value};
+use base::settings::{Applies, Catalogue, Check, Declaration, Kind, Value};
 use tempfile::TempDir;
 use text::StaticText;
 

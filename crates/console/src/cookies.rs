@@ -130,7 +130,7 @@ fn is_form_token(text: &str) -> bool {
 
 /// 256 random bits, as text.
 pub(crate) fn new_secret() -> String {
-    URL_SAFE_NO_PAD.encode(secure_random::bytes::<32>())
+    URL_SAFE_NO_PAD.encode(base::random::bytes::<32>())
 }
 
 #[cfg(test)]

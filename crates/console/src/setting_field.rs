@@ -3,7 +3,7 @@
 use ops::{
     OpsError,
     properties::{Property, PropertySource},
-    setting::Value,
+    settings::Value,
 };
 
 use crate::{

@@ -6,9 +6,9 @@
 
 use std::net::SocketAddr;
 
+use base::settings::Values;
 use muc::Creation;
 use protocol::xep::external_services::ExternalService;
-use setting::Values;
 use text::{StaticText, Text, text};
 
 use super::{Finding, Listeners, dns::is_private, reach::srv_target};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use base::settings::{Value, Values};
 use certificates::{AcmeSettings, OrderedCertificates};
 use ops::cluster::CLUSTER_ENABLED;
 use sealing::{KeyStore as _, SealError};
-use setting::{Value, Values};
 use storage::{Inspection, Options, Storage, StorageError};
 use text::{StaticText, Text, Translatable, text};
 use tokio::net::TcpStream;

@@ -3,11 +3,11 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use base::settings::Catalogue;
 use certificates::Origins;
 use cluster::link::LinkSettings;
 use ops::properties::{Pins, Properties};
 use sealing::{KeyFile, Sealing};
-use setting::Catalogue;
 use storage::Storage;
 
 /// How one server is deployed.

@@ -36,9 +36,9 @@ use std::{
 };
 
 use ::certificates::{OrderedCertificates, Origins};
+use base::settings::Values;
 use ops::cluster::Cluster;
 use serde::Serialize;
-use setting::Values;
 use text::{StaticText, Text, text};
 
 use compliance::Settings;

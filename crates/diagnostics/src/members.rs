@@ -3,9 +3,9 @@
 
 use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
+use base::rpc::{Handlers, RpcError};
 use cluster::{Cluster, NodeId, Targets};
 use ops::server::Finding;
-use rpc::{Handlers, RpcError};
 use serde::{Deserialize, Serialize};
 use text::Text;
 
@@ -21,7 +21,7 @@ struct AskProblems {
     checks_again: bool,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.problems": AskProblems => Vec<Problem>;
 }
 

@@ -186,7 +186,7 @@ impl HealthMonitor {
                 .iter()
                 .filter(|it| it.is_blocked)
                 .count();
-            monitoring::AUTH_BLOCKED_ADDRESSES.set(blocked);
+            base::metrics::AUTH_BLOCKED_ADDRESSES.set(blocked);
             let refused = limiter
                 .last_at_limit()
                 .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR);

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use jobs::{Done, Outcome};
+use base::jobs::{Done, Outcome};
 use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, async_trait};
 use storage::{Compliance, HostId};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use limits::{Batcher, Batches, Bound, Limit, Unit};
+use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::client_access::{Client, clients, password_reset_required},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use antispam::{Antispam, Removed};
-use jobs::{Done, HOUR, Job, MINUTE, Outcome};
+use base::jobs::{Done, HOUR, Job, MINUTE, Outcome};
 use router::Router;
 use storage::Storage;
 use text::{StaticText, text};

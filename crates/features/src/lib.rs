@@ -63,7 +63,7 @@ pub use shared_blocklists::fetch_shared_blocklists;
 pub use stages::{build_router, extensions};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &devices::UNWRITTEN,
     &contact::requests::REQUESTS,
     &offline::STORED,

@@ -16,7 +16,9 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     let mut stored = Vec::new();
     for report in reports(block).take(REPORTS_MAX as usize) {
         let known = ["spam", "abuse"].into_iter().find(|known| *known == report.reason);
-        monitoring::REPORTS_RECEIVED.with(known.unwrap_or("other")).increment();
+        base::metrics::REPORTS_RECEIVED
+            .with(known.unwrap_or("other"))
+            .increment();
         tracing::info!(
             target: "reports",
             host = account.jid.domain(),
@@ -36,7 +38,7 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     }
     if let Err(error) = cx.storage().reports().add(account.id, &stored, REPORTS_MAX).await {
         tracing::warn!(target: "reports", %error, "could not store the reports of a user");
-        monitoring::DATABASE_ERRORS.increment();
+        base::metrics::DATABASE_ERRORS.increment();
     }
 }
 

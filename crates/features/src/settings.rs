@@ -3,14 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use base::settings::{Check, Choice, DAY, Properties, SHORT, StaticText};
 use protocol::xep::external_services::ExternalService;
 pub use pubsub::Settings as PubsubSettings;
 pub use push::{PushSettings, PushText};
-use setting::{Check, Choice, DAY, Properties, SHORT, StaticText};
 use storage::{ArchiveLimits, ArchiveRule};
 
 /// The current settings, shared by all features.
-pub type LiveSettings = setting::Live<Settings>;
+pub type LiveSettings = base::settings::Live<Settings>;
 
 /// Settings of all features, each under the name of its feature.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

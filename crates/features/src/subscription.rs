@@ -461,7 +461,7 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
         if cx.admit(&session, stanza).is_continue()
             && cx.queue_watched(&session, Delivery::new(stanza.clone())).is_err()
         {
-            monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
+            base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Deletes files: expired ones, those of deleted accounts, interrupted uploads, and what an administrator deletes.
 
-use jobs::{Done, HOUR, Job};
+use base::jobs::{Done, HOUR, Job};
 use storage::FilePlace;
 use text::StaticText;
 

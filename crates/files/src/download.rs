@@ -43,7 +43,7 @@ impl Files {
     #[crate::boxed]
     pub async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Content, StoreError> {
         if !is_self_test(&file.id) {
-            monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
+            base::metrics::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
         }
         self.inner.stores.read(file.place, &file.id, range).await
     }

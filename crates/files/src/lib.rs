@@ -30,7 +30,7 @@ mod upload;
 use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
 
 use arc_swap::ArcSwap;
-use limits::{Bound, Budget, Limit, Unit};
+use base::limits::{Bound, Budget, Limit, Unit};
 use storage::Storage;
 use transport::PublicUrl;
 

@@ -18,7 +18,7 @@ impl Files {
         if request.bytes > SELF_TEST_BYTES as u64 {
             return Err(SlotError::TooLarge(SELF_TEST_BYTES as u64));
         }
-        let id = storage::Files::SELF_TEST_PREFIX.to_owned() + &secure_random::hex_id();
+        let id = storage::Files::SELF_TEST_PREFIX.to_owned() + &base::random::hex_id();
         self.sign_slot(&request, &id, DEFAULT_TYPE.to_owned()).await
     }
 

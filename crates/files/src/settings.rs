@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use setting::{Check, Choice, Properties, SHORT, StaticText};
+use base::settings::{Check, Choice, Properties, SHORT, StaticText};
 use storage::FileQuota;
 
 /// Limits and store for uploaded files. Changes apply to new uploads.

@@ -89,7 +89,7 @@ impl Files {
         if !settings.allows(&media_type) {
             return Err(SlotError::Type);
         }
-        self.sign_slot(&request, &secure_random::hex_id(), media_type).await
+        self.sign_slot(&request, &base::random::hex_id(), media_type).await
     }
 
     /// Creates the slot for a file with this id, if there is room for it.

@@ -129,8 +129,8 @@ impl Files {
         if stored.is_err() {
             self.discard(&new.id, place).await;
         } else {
-            monitoring::FILES_UPLOADED.increment();
-            monitoring::FILES_UPLOADED_BYTES.add(new.bytes);
+            base::metrics::FILES_UPLOADED.increment();
+            base::metrics::FILES_UPLOADED_BYTES.add(new.bytes);
         }
         stored
     }

@@ -49,12 +49,10 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use assembly::Platform;
+use base::{logging::Logs, metrics::Exporter};
 use cli::Failure;
 use commands::{Command, Invocation, RunOptions};
-use config::DataDir;
-use config::{Configuration, Sources};
-use logs::Logs;
-use monitoring::Exporter;
+use config::{Configuration, DataDir, Sources};
 use server::Server;
 use signals::Signals;
 
@@ -83,7 +81,7 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let log = &configuration.config.log;
     let logs = Arc::new(Logs::start(&log.format, &log.level).context("logging cannot be started")?);
     let metrics = Exporter::install().context("metrics cannot be started")?;
-    limit_list::all().for_each(limits::Limit::register);
+    limit_list::all().for_each(base::limits::Limit::register);
     process::count_panics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("the runtime cannot be started")?;

@@ -1,6 +1,6 @@
 //! The limits of all crates. A test makes the table of the manual from them.
 
-use limits::Limit;
+use base::limits::Limit;
 
 /// All limits, in the order of the manual.
 pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
@@ -34,7 +34,7 @@ mod tests {
 
     use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 
-    use limits::{Bound, Rate, Unit};
+    use base::limits::{Bound, Rate, Unit};
     use testkit::snapshot;
 
     use super::*;

@@ -15,9 +15,9 @@ use sealing::Sealing;
 use storage::Storage;
 use transport::PublicUrl;
 
+use base::settings::Current;
 use certificates::CertificateManager;
 use config::Config;
-use setting::Current;
 
 /// The parts that make or send these links.
 #[derive(Clone)]

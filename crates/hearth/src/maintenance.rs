@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ::cluster::MemberStatus;
-use monitoring::Exporter;
+use base::metrics::Exporter;
 use storage::Storage;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;

@@ -53,7 +53,7 @@ pub(crate) fn file_limit() -> (u64, u64) {
 /// ends one task only.
 pub(crate) fn count_panics() {
     panic::set_hook(Box::new(|info| {
-        monitoring::PANICS.increment();
+        base::metrics::PANICS.increment();
         let location = info.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current();
         tracing::error!(

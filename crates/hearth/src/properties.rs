@@ -1,14 +1,14 @@
 //! The list of all system properties, and the task that reads them again when they change.
 //!
-//! Each crate declares its properties at the fields of its settings: see `setting::Properties`.
+//! Each crate declares its properties at the fields of its settings: see `base::settings::Properties`.
 
 use std::{sync::Arc, time::Duration};
 
 use antispam::Antispam;
 use auth::Authenticator;
+use base::settings::{Catalogue, Current, Live};
 use ops::properties::Properties;
 use router::Router;
-use setting::{Catalogue, Current, Live};
 use storage::Changes;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;

@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use transport::{Certificates, TlsServer};
 
 use crate::properties;
+use base::logging::Logs;
 use certificates::{Authorities, Origins};
 use config::{Config, Configuration, DEFAULT_FILE, Sources, warnings};
-use logs::Logs;
 
 /// Interval of the check for changed files.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::jobs::{Done, Job, MINUTE, Outcome};
 use jiff::Timestamp;
-use jobs::{Done, Job, MINUTE, Outcome};
 use ops::{cluster::Clustering, hosts::STATISTICS_DAYS_MAX};
 use protocol::{Kind, ns};
 use router::{Feature, FilterResult, Flow, Phase, Router, Side, async_trait};
@@ -76,7 +76,7 @@ impl Feature for MessageCounts {
             && flow.stanza.has("body", ns::CLIENT)
         {
             self.add(sender.jid.domain(), 1);
-            monitoring::MESSAGES.increment();
+            base::metrics::MESSAGES.increment();
         }
         FilterResult::Continue
     }

@@ -104,8 +104,8 @@ impl Waits {
             let processor = processor.add(now.processor.average_micros_since(before.processor));
             let database = database.add(now.database.average_micros_since(before.database));
             before = now;
-            monitoring::PROCESSOR_WAIT.set(Duration::from_micros(processor));
-            monitoring::DATABASE_WAIT.set(Duration::from_micros(database));
+            base::metrics::PROCESSOR_WAIT.set(Duration::from_micros(processor));
+            base::metrics::DATABASE_WAIT.set(Duration::from_micros(database));
             let was = self.slowness().map(|slowness| slowness.cause);
             let cause = slow_cause(processor, database, was);
             if cause != was {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use assembly::Platform;
 use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
+use base::settings::Current;
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
 use config::{Config, Configuration, mask_url};
 use integrations::Integrations;
@@ -21,7 +22,6 @@ use ops::{
     sessions::SessionControl,
 };
 use sealing::Sealing;
-use setting::Current;
 use sources::Sources;
 use storage::{Host, Storage, StorageError};
 

@@ -23,7 +23,7 @@ pub(crate) struct Endpoint {
 /// Creates a key for signatures. Returns its bytes, and its form for the receiver.
 #[must_use]
 pub fn new_secret() -> ([u8; 32], String) {
-    let key = secure_random::bytes();
+    let key = base::random::bytes();
     (key, format!("whsec_{}", BASE64.encode(&key)))
 }
 

@@ -3,11 +3,11 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use auth::Refusal;
+use base::limits::{Bound, Budget, Full, Limit, Unit};
 use clap::ValueEnum;
 use events::Content;
 use hyper::StatusCode;
 use jiff::Timestamp;
-use limits::{Bound, Budget, Full, Limit, Unit};
 use protocol::stream::is_character;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -159,7 +159,7 @@ impl Hook {
 
     async fn fetch(&self, question: &HookQuestion) -> Result<HookAnswer, String> {
         let body = serde_json::to_string(question).map_err(|error| error.to_string())?;
-        let request = self.endpoint.request(&secure_random::hex_id(), body)?;
+        let request = self.endpoint.request(&base::random::hex_id(), body)?;
         let response = self
             .endpoint
             .client
@@ -170,7 +170,7 @@ impl Hook {
     }
 
     fn fail(&self, why: String) -> Result<Option<String>, Refusal> {
-        monitoring::HOOK_FAILURES.increment();
+        base::metrics::HOOK_FAILURES.increment();
         tracing::debug!(target: "events", hook = self.name, why, "a hook has failed");
         self.counts.add_failure(Timestamp::now(), why);
         match self.on_failure {

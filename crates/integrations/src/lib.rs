@@ -37,11 +37,13 @@ use std::{
 
 use arc_swap::ArcSwap;
 use async_recursion::async_recursion as boxed;
+use base::{
+    jobs::{Done, Job, MINUTE},
+    limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, Unit},
+    settings::Live,
+};
 use http_client::TlsSource;
-use jobs::{Done, Job, MINUTE};
-use limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, Unit};
 use sealing::Sealing;
-use setting::Live;
 use storage::Storage;
 use text::StaticText;
 use tokio::sync::watch;

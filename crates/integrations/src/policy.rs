@@ -472,7 +472,7 @@ fn masked(text: &str, table: &Table<Rule>, rules: Set) -> Option<String> {
 
 /// A refusal with the text of an administrator or of a program. It may be empty.
 pub(crate) fn refusal(text: &str) -> Refusal {
-    monitoring::POLICY_REFUSALS.increment();
+    base::metrics::POLICY_REFUSALS.increment();
     let text = if text.is_empty() {
         "the rules of this server do not allow this"
     } else {

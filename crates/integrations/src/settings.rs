@@ -1,11 +1,13 @@
 //! What administrators set. The same types are requests of the REST API, arguments of commands, and stored JSON.
 
+use base::{
+    limits::{Bound, Limit, Unit},
+    settings::Properties,
+};
 use clap::{Args, ValueEnum};
 use events::{EventTypes, Filter};
-use limits::{Bound, Limit, Unit};
 use protocol::{Jid, stream::is_character};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use setting::Properties;
 use storage::{Integration, IntegrationKind};
 use text::{Text, text};
 use transport::Network;

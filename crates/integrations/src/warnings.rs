@@ -68,7 +68,7 @@ impl Integrations {
                 IntegrationKind::Hook | IntegrationKind::Rule => {}
             }
         }
-        monitoring::EVENTS_DELAY.set(usize::try_from(now.duration_since(oldest).as_secs()).unwrap_or_default());
+        base::metrics::EVENTS_DELAY.set(usize::try_from(now.duration_since(oldest).as_secs()).unwrap_or_default());
         Ok(warnings)
     }
 

@@ -181,7 +181,7 @@ impl Sender<'_> {
 
     /// Errors of the database are ignored here and below: the events must go on, and the next call makes up for it.
     async fn note_failure(&mut self, why: String) {
-        monitoring::WEBHOOK_FAILURES.increment();
+        base::metrics::WEBHOOK_FAILURES.increment();
         self.save().await;
         let (storage, stored) = (&self.integrations.storage, &self.webhook.stored);
         let failure = (storage.now(), why);

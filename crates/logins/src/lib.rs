@@ -27,7 +27,7 @@ pub use self_service::hand_over::chat_ticket;
 pub use setup::{Applied, Setup, SetupInfo, SetupToken};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &console::SIGN_ONS,
     &self_service::RESET_REQUESTS,
     &self_service::RESET_MAILS,

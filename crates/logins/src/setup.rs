@@ -382,7 +382,7 @@ fn new_owner(address: &str, password: &Password) -> AddAccount {
 }
 
 fn new_token() -> String {
-    URL_SAFE_NO_PAD.encode(secure_random::bytes::<TOKEN_BYTES>())
+    URL_SAFE_NO_PAD.encode(base::random::bytes::<TOKEN_BYTES>())
 }
 
 /// Domain in prepared form (RFC 7622).

@@ -1,4 +1,4 @@
-//! `#[derive(Properties)]`. The crate `setting` documents it, and has what the generated code uses.
+//! `#[derive(Properties)]`. The module `base::settings` documents it, and has what the generated code uses.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -23,7 +23,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             if attribute.path().is_ident("default") {
                 default = attribute.parse_args()?;
             } else if attribute.path().is_ident("properties") {
-                visits.push(quote!(::setting::Properties::visit(&mut self.#name, each);));
+                visits.push(quote!(::base::settings::Properties::visit(&mut self.#name, each);));
             } else if attribute.path().is_ident("property") {
                 visits.push(attribute.parse_args_with(|arguments: ParseStream<'_>| property(input, field, arguments))?);
             }
@@ -38,8 +38,8 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             }
         }
 
-        impl ::setting::Properties for #name {
-            fn visit(&mut self, each: &mut dyn FnMut(::setting::Declaration, &mut dyn ::setting::Slot)) {
+        impl ::base::settings::Properties for #name {
+            fn visit(&mut self, each: &mut dyn FnMut(::base::settings::Declaration, &mut dyn ::base::settings::Slot)) {
                 #(#visits)*
             }
         }
@@ -53,7 +53,7 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
     let label: LitStr = arguments.parse()?;
     let (ident, field_type) = (&field.ident, &field.ty);
     let (mut description, mut part) = (first_paragraph(&field.attrs), None);
-    let mut kind = quote!(<#field_type as ::setting::Closed>::KIND);
+    let mut kind = quote!(<#field_type as ::base::settings::Closed>::KIND);
     let mut slot = quote!(self.#ident);
     let (mut applies, mut has_lines) = (quote!(Live), false);
     let mut managed_by = quote!(None);
@@ -64,18 +64,18 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
         let value = || arguments.parse::<Token![=]>().and_then(|_| arguments.parse::<Expr>());
         match key.to_string().as_str() {
             "range" => {
-                kind = value().map(|range| quote!(::setting::Kind::number(#range)))?;
+                kind = value().map(|range| quote!(::base::settings::Kind::number(#range)))?;
                 is_number = true;
             }
             "text" => {
-                kind = value().map(|check| quote!(::setting::Kind::Text(#check)))?;
+                kind = value().map(|check| quote!(::base::settings::Kind::Text(#check)))?;
                 if !is_option(field_type) {
-                    slot = quote!(::setting::AsText(&mut #slot));
+                    slot = quote!(::base::settings::AsText(&mut #slot));
                 }
             }
             "list" => {
-                kind = value().map(|check| quote!(::setting::Kind::List(#check)))?;
-                slot = quote!(::setting::AsList(&mut #slot));
+                kind = value().map(|check| quote!(::base::settings::Kind::List(#check)))?;
+                slot = quote!(::base::settings::AsList(&mut #slot));
             }
             "part" => part = Some(value()?),
             "description" => description = text_of(&value()?),
@@ -102,19 +102,19 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
     let Some(effects) = declared_effects(&field.attrs)?.or(inherited) else {
         return Err(Error::new_spanned(
             name,
-            "add #[effects(none)] or #[effects(…)] to this field: see setting::Effect",
+            "add #[effects(none)] or #[effects(…)] to this field: see base::settings::Effect",
         ));
     };
     let part = part.iter();
     Ok(quote! {
-        let declaration = ::setting::Declaration {
+        let declaration = ::base::settings::Declaration {
             name: #name,
-            label: ::setting::StaticText(#label),
-            doc: ::setting::StaticText(#description),
+            label: ::base::settings::StaticText(#label),
+            doc: ::base::settings::StaticText(#description),
             kind: #kind,
-            applies: ::setting::Applies::#applies,
+            applies: ::base::settings::Applies::#applies,
             has_lines: #has_lines,
-            effects: &[#(::setting::Effect::#effects),*],
+            effects: &[#(::base::settings::Effect::#effects),*],
             managed_by: #managed_by,
             sent_to: #sent_to,
         };

@@ -19,7 +19,7 @@ pub(crate) fn write(sender: &Address, to: &[Address], subject: &'static str, bod
         ("Date", date.unwrap_or_default()),
         (
             "Message-ID",
-            format!("<{}@{}>", secure_random::hex_id(), sender.domain()),
+            format!("<{}@{}>", base::random::hex_id(), sender.domain()),
         ),
         // RFC 3834: programs do not answer it.
         ("Auto-Submitted", "auto-generated".to_owned()),

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use base::settings::{Check, Choice, Properties, SHORT, StaticText};
 use lettre::Address;
-use setting::{Check, Choice, Properties, SHORT, StaticText};
 
 /// Properties that decide who receives the password.
 const SERVER_ADDRESS: &[&str] = &["mail.server", "mail.port"];

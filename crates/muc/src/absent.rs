@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, Kind, MessageType, Stanza, xep::hints::Hint};
 use router::{Context, must_see};

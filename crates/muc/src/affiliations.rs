@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter::successors};
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, xep::muc::Affiliation};
 use storage::{RoomAffiliation, RoomListUsage};
 

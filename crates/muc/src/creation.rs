@@ -1,6 +1,6 @@
 //! Creation of rooms: who may create one, and under which address (XEP-0045 §10.1.1).
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError, xep::muc::Affiliation};
 use router::Context;
 use storage::{HostId, Role, RoomNumber, RoomService};

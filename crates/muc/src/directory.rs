@@ -55,7 +55,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
         ("query", ns::DISCO_INFO, IqType::Get) => Some(info(cx, shared, &service)),
-        ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(secure_random::hex_id())),
+        ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(base::random::hex_id())),
         ("query", ns::DISCO_ITEMS, IqType::Get) => {
             let asker = flow.stanza.from.as_ref().unwrap_or(&service);
             Some(rooms(cx, shared, &service, &payload, list_bytes_max(cx, asker)).await?)

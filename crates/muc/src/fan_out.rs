@@ -238,7 +238,7 @@ mod tests {
                 room: "coven@chat.shakespeare.lit".parse().unwrap(),
                 content: Content::Update(update),
             });
-            assert!(rpc::encode(&message).len() <= SERVICE_MESSAGE_MAX);
+            assert!(base::rpc::encode(&message).len() <= SERVICE_MESSAGE_MAX);
         }
         assert_eq!(reached, to);
     }

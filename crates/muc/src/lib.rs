@@ -97,7 +97,7 @@ pub use service::Rooms;
 pub use settings::{Creation, LiveSettings, RoomDefaults, Settings};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &rates::USER_STANZAS,
     &rates::USER_BYTES,
     &rates::DOMAIN_STANZAS,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError};
 use router::Context;
 use storage::{RoomListUsage, RoomNumber, StorageError};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 
 use crate::settings::HISTORY_BYTES;
 

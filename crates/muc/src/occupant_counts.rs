@@ -44,7 +44,7 @@ enum CountRequest {
     Fullest(usize),
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "muc.count-occupants": CountRequest => Vec<(String, u32)>;
 }
 
@@ -58,7 +58,7 @@ impl CountTable {
         }
     }
 
-    pub(crate) fn register_rpc(&self, handlers: &rpc::Handlers) {
+    pub(crate) fn register_rpc(&self, handlers: &base::rpc::Handlers) {
         let table = self.clone();
         handlers.register(move |_, request: CountRequest| std::future::ready(Ok(table.find(&request))));
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use limits::{Batcher, Batches, Bound, Limit, Unit};
+use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use storage::{OccupantsChange, RoomOccupant, Storage};
 use tokio::{sync::oneshot, time::sleep};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 use protocol::{Children, Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 use router::{AnswerPermit, Context};
 use tokio::time::timeout;

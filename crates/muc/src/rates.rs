@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use limits::{Bound, KeyedRate, Limit, Rate, RateLimit, Unit};
+use base::limits::{Bound, KeyedRate, Limit, Rate, RateLimit, Unit};
 use protocol::{Condition, Jid, StanzaError};
 use router::{Context, Trust};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Context, Session};
 

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use limits::Limit;
+use base::limits::Limit;
 use protocol::{
     Condition, Element, ErrorType, Jid, Kind, PresenceType, Stanza, StanzaError, sasl::scram::Hash, xep::muc::Role,
 };

@@ -9,9 +9,11 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    jobs::{Done, HOUR, Job},
+    limits::{Bound, Budget, Limit, Unit},
+};
 use bytes::Bytes;
-use jobs::{Done, HOUR, Job};
-use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
@@ -136,13 +138,13 @@ impl Rooms {
     ) -> Result<Self, StorageError> {
         let key = storage
             .secrets()
-            .get_or_create(SECRET, || secure_random::bytes::<32>().to_vec())
+            .get_or_create(SECRET, || base::random::bytes::<32>().to_vec())
             .await?;
         let shared = Arc::new(Shared {
             settings,
             ownership,
             key: key.into(),
-            process: u64::from_be_bytes(secure_random::bytes()),
+            process: u64::from_be_bytes(base::random::bytes()),
             archive: OnceLock::new(),
             relays: Relays::default(),
             resync: Arc::default(),
@@ -504,7 +506,7 @@ impl Service for Rooms {
     }
 
     async fn node_message(&self, cx: &Context, node: u64, message: Bytes) {
-        match rpc::decode(node, &message) {
+        match base::rpc::decode(node, &message) {
             Some(Message::Room(packet)) => self.0.shared.receive_packet(cx, node, packet),
             Some(Message::Forget(address)) => {
                 self.0
@@ -517,13 +519,13 @@ impl Service for Rooms {
         }
     }
 
-    fn register_rpc(&self, handlers: &rpc::Handlers) {
+    fn register_rpc(&self, handlers: &base::rpc::Handlers) {
         self.0.shared.counts.register_rpc(handlers);
     }
 
     async fn messages_undelivered(&self, cx: &Context, node: u64, messages: Vec<Bytes>) {
         for message in messages {
-            if let Some(Message::Room(Packet { room, content })) = rpc::decode(node, &message)
+            if let Some(Message::Room(Packet { room, content })) = base::rpc::decode(node, &message)
                 && let Content::Update(Update { deliveries, .. }) = content
             {
                 let event = RelayEvent::Undelivered { node, deliveries };

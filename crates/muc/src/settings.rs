@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use base::settings::{Check, Choice, DAY, Properties, StaticText};
 use protocol::Jid;
-use setting::{Check, Choice, DAY, Properties, StaticText};
 
 /// Default of [`Settings::history_bytes`].
 pub(crate) const HISTORY_BYTES: usize = 8 << 20;
 
 /// The current settings, shared by all rooms.
-pub type LiveSettings = setting::Live<Settings>;
+pub type LiveSettings = base::settings::Live<Settings>;
 
 /// Settings of the room service.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

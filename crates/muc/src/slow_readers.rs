@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 use router::{Context, INBOX_BYTES_MAX};
 

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use limits::{Batcher, Batches, Bound, Limit, Unit};
+use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use router::Context;
 use storage::{RoomNumber, RoomVisitor, RoomVisitors, StorageError, VisitorsChange};
 use tokio::{

@@ -38,7 +38,7 @@ pub(crate) enum Message {
     },
 }
 
-rpc::message!(NAME, Message);
+base::rpc::message!(NAME, Message);
 
 /// A message about a room. On one node, owner and relay pass the content directly.
 #[derive(Debug, Serialize, Deserialize)]
@@ -283,9 +283,9 @@ mod tests {
                 room: room.clone(),
                 content,
             });
-            let decoded = rpc::decode::<Message>(1, &rpc::encode(&message)).unwrap();
+            let decoded = base::rpc::decode::<Message>(1, &base::rpc::encode(&message)).unwrap();
             assert_eq!(format!("{decoded:?}"), format!("{message:?}"));
         }
-        assert!(rpc::decode::<Message>(1, b"nonsense").is_none());
+        assert!(base::rpc::decode::<Message>(1, b"nonsense").is_none());
     }
 }

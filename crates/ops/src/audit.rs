@@ -4,8 +4,8 @@
 
 use std::net::IpAddr;
 
+use base::settings::Properties;
 use futures_util::future::BoxFuture;
-use setting::Properties;
 use sources::redact_urls;
 use storage::{AuditFilter, AuditLog, NewAuditEntry, Storage};
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use setting::{Check, Properties};
+use base::settings::{Check, Properties};
 use text::StaticText;
 
 /// Most lines of one property.

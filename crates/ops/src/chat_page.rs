@@ -3,8 +3,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwap;
+use base::settings::Properties;
 use protocol::Jid;
-use setting::Properties;
 use transport::PublicUrl;
 
 use crate::branding::{Branding, BrandingSettings};

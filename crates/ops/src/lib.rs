@@ -51,13 +51,13 @@ use protocol::xep::Xep;
 
 pub use actor::{Actor, Needs, Role};
 pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
+pub use base::settings::{self, Effect};
 pub use error::OpsError;
 pub use operation::{
     Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,
     csv_line, cut_page, one_line, or_dash, parse_time, prelude, time, time_text, timestamp, yes_or_no,
 };
 pub use services::Services;
-pub use setting::{self, Effect};
 pub use storage::{
     COUNTED_ROWS_MAX, Health, Known, OriginKind, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
     StrangerPolicy, TableUsage,
@@ -65,7 +65,7 @@ pub use storage::{
 pub use subsystems::{Subsystem, Subsystems};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
+pub const LIMITS: &[&base::limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
 
 /// XEPs about operations.
 pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];

@@ -28,7 +28,7 @@ pub use settings::Settings;
 use waiting::{Client, WaitingClients};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&base::limits::Limit] = &[];
 
 /// XEPs about the proxy.
 pub const XEPS: &[Xep] = &[Xep(65, "1.8.2")];

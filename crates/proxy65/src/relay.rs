@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use limits::{Rate, RateLimit};
+use base::limits::{Rate, RateLimit};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split},
     time::{sleep, timeout},

@@ -49,7 +49,7 @@ impl Proxy {
             let text = "both clients must be connected to the proxy before";
             StanzaError::with_text(Condition::ItemNotFound, text)
         })?;
-        monitoring::PROXY65_TRANSFERS.increment();
+        base::metrics::PROXY65_TRANSFERS.increment();
         let transfer = relay::run(clients, self.settings.load().rate);
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(transfer));
         Ok(())

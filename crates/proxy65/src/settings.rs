@@ -1,7 +1,9 @@
 //! Settings of the proxy.
 
-use limits::Rate;
-use setting::{Check, Properties, StaticText};
+use base::{
+    limits::Rate,
+    settings::{Check, Properties, StaticText},
+};
 
 /// Settings of the proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

@@ -2,7 +2,7 @@
 
 use std::{collections::hash_map::RandomState, hash::BuildHasher, sync::Arc};
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Account, Context};
 use tokio::{
@@ -193,7 +193,7 @@ impl Engine {
 fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<String>> {
     let reserved = budget.try_take(key.to_owned(), amount).ok();
     if reserved.is_none() {
-        monitoring::PUBSUB_NOTIFICATIONS_DROPPED.increment();
+        base::metrics::PUBSUB_NOTIFICATIONS_DROPPED.increment();
     }
     reserved
 }

@@ -44,10 +44,10 @@ mod writer;
 pub use pep::Pubsub;
 pub use settings::Settings;
 
-use secure_random::hex_id as random_id;
+use base::random::hex_id as random_id;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &strangers::ACCOUNT_SUBSCRIPTIONS,
     &strangers::SERVICE_SUBSCRIPTIONS,
     &strangers::REQUESTS,

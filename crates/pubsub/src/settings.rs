@@ -1,6 +1,6 @@
 //! Settings of nodes and services. They can change while the server runs; each request uses the current ones.
 
-use setting::{Check, Properties, StaticText};
+use base::settings::{Check, Properties, StaticText};
 
 /// Limits of nodes, and the name of the services.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

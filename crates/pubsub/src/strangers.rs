@@ -1,7 +1,7 @@
 //! The shares of strangers: senders without an affiliation who are no contacts. Anybody can subscribe to an open node, and
 //! to some anybody can publish. That must leave room for the owner, for contacts, and for other strangers.
 
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{
     Condition, ErrorType, StanzaError,
     xep::pubsub::{Affiliation, Problem},

@@ -4,10 +4,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::RpcError;
 use bytes::Bytes;
 use protocol::{Condition, ErrorType, Jid, Stanza, StanzaError};
 use router::{Context, SERVICE_MESSAGE_MAX};
-use rpc::RpcError;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -30,7 +30,7 @@ struct Change {
     stanza: Bytes,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "pubsub.change": Change => Option<usize>;
 }
 

@@ -31,7 +31,7 @@ pub use sleep::{Hibernator, Records, note_replayed};
 pub use wake::Waker;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &sleep::BACKLOG,
     &sleep::KEPT,
     &sleep::UNWRITTEN,

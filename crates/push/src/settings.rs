@@ -1,6 +1,6 @@
 //! Settings of push notifications.
 
-use setting::{Choice, Properties, StaticText};
+use base::settings::{Choice, Properties, StaticText};
 
 /// Contents of push notifications. The provider of the client's app can read them.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

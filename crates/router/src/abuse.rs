@@ -3,7 +3,7 @@
 use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
-use limits::Limit;
+use base::limits::Limit;
 use protocol::{Jid, Stanza, StanzaError};
 use storage::{LogId, StoredMessage};
 

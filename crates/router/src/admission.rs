@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use limits::{Bound, Full, Limit, Unit};
+use base::limits::{Bound, Full, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Start of a session: resource binding (RFC 6120 §7), and conflicts.
 
-use setting::{Slot, Value};
+use base::settings::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};

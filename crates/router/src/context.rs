@@ -343,7 +343,7 @@ impl Context {
     /// Sends a message to the same service on another node:
     /// [`Forwarder::send_to_service`](crate::Forwarder::send_to_service).
     #[must_use]
-    pub fn send_to_service<M: rpc::Message>(&self, node: u64, message: &M) -> bool {
+    pub fn send_to_service<M: base::rpc::Message>(&self, node: u64, message: &M) -> bool {
         self.router.forwarder.send_to_service(node, message)
     }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use limits::{Batcher, Batches, Bound, Limit, Unit};
+use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use protocol::{IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns};
 use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;

@@ -22,7 +22,7 @@ pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageErro
 #[must_use]
 pub fn unavailable(what: &str, error: &StorageError) -> StanzaError {
     tracing::warn!(target: "router", %error, "{what} failed");
-    monitoring::DATABASE_ERRORS.increment();
+    base::metrics::DATABASE_ERRORS.increment();
     StanzaError::with_text(
         Condition::InternalServerError,
         "the server's database does not answer; try again later",

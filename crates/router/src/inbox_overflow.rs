@@ -35,7 +35,7 @@ impl Router {
             }) else {
                 return retry_later(session);
             };
-            monitoring::INBOX_ROWS_READ.add(rows.len() as u64);
+            base::metrics::INBOX_ROWS_READ.add(rows.len() as u64);
             let read = rows.iter().filter_map(|row| {
                 let message = message_store::read_stored(&session.account, row, router.storage().clock())?;
                 Some((row.id, carbons::for_session(&session, message)))

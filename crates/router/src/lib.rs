@@ -194,13 +194,13 @@ pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts,
 
 /// The encoding of frames, for extensions that send or store values of their own.
 pub mod frame {
-    pub use rpc::encode;
+    pub use base::rpc::encode;
 
     pub use crate::peers::frame::bytes;
 }
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &sender_queues::BEHIND_HOOKS,
     &published::AWAITING_HOOKS,
     &admission::INBOX,

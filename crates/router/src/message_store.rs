@@ -236,7 +236,7 @@ pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) 
 }
 
 fn queue_full() -> StanzaError {
-    monitoring::MESSAGES_REFUSED_FOR_STORAGE.increment();
+    base::metrics::MESSAGES_REFUSED_FOR_STORAGE.increment();
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the server's database is too slow at the moment; send the message again later",

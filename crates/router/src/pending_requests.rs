@@ -181,7 +181,7 @@ pub(crate) fn message_key(account: &Jid, id: &str) -> String {
 
 /// Creates an id that contains the node's number and cannot be guessed.
 pub(crate) fn new_id(node: u64) -> String {
-    format!("{node:x}-{}", secure_random::hex_id())
+    format!("{node:x}-{}", base::random::hex_id())
 }
 
 /// The node in an id of [`new_id`].

@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza};
 

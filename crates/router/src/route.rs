@@ -128,7 +128,9 @@ impl Router {
         number: Option<StanzaNumber>,
         error: &StanzaError,
     ) {
-        monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
+        base::metrics::STANZAS_REFUSED
+            .with(error.condition.as_str())
+            .increment();
         let Some(mut answer) = stanza.bounce(error) else { return };
         match sender {
             Some(session) => {
@@ -169,7 +171,7 @@ impl Router {
 
     /// Routes a stanza again whose session has gone.
     pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
-        monitoring::CLUSTER_STANZAS_REROUTED.increment();
+        base::metrics::CLUSTER_STANZAS_REROUTED.increment();
         self.route_after(stanza, hops.min(HOPS_MAX)).await;
     }
 }

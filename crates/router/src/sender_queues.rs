@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, IqType, Jid, Kind, Stanza, StanzaError, StreamCondition, StreamError};
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore,

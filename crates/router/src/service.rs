@@ -20,7 +20,7 @@ pub type AnswerPermit = Box<dyn Send + Sync>;
 /// Receives the stanzas for one or more domains.
 ///
 /// A service that has passed [`Services::connect`] can also talk to the same service on the other nodes of a cluster.
-/// It declares what it sends with [`rpc::message!`] and [`rpc::requests!`].
+/// It declares what it sends with [`base::rpc::message!`] and [`base::rpc::requests!`].
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
     /// Handles a stanza whose recipient has a domain of this service. An error is returned to the sender.
@@ -84,7 +84,7 @@ pub trait Service: Send + Sync + 'static {
     async fn node_message(&self, _cx: &Context, _node: u64, _message: Bytes) {}
 
     /// Registers the handlers for requests of other nodes. Called by [`Services::connect`].
-    fn register_rpc(&self, _handlers: &rpc::Handlers) {}
+    fn register_rpc(&self, _handlers: &base::rpc::Handlers) {}
 
     /// Handles messages of this service that a node did not get, in their order. If the node is gone, this comes
     /// before [`Service::nodes_changed`].
@@ -122,7 +122,7 @@ pub struct Services {
     remote: OnceLock<Arc<dyn Service>>,
     /// Services that talk to other nodes. There are few, and they stay.
     connected: RwLock<Vec<Arc<dyn Service>>>,
-    rpc: rpc::Handlers,
+    rpc: base::rpc::Handlers,
 }
 
 /// Services that are not accounts. They come and go while the server runs.
@@ -153,7 +153,7 @@ impl Services {
             others: Arc::default(),
             remote: OnceLock::new(),
             connected: RwLock::default(),
-            rpc: rpc::Handlers::default(),
+            rpc: base::rpc::Handlers::default(),
         }
     }
 
@@ -201,7 +201,7 @@ impl Services {
 
     /// The handlers of the router and its services. The cluster dispatches to them.
     #[must_use]
-    pub fn rpc(&self) -> &rpc::Handlers {
+    pub fn rpc(&self) -> &base::rpc::Handlers {
         &self.rpc
     }
 

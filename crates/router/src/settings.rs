@@ -1,7 +1,7 @@
 //! Settings of the router.
 
+use base::settings::{Check, Choice, Properties, StaticText};
 use protocol::Jid;
-use setting::{Check, Choice, Properties, StaticText};
 
 use crate::{Router, TraceSettings};
 

@@ -243,7 +243,7 @@ impl Router {
         if is_done {
             return;
         }
-        monitoring::STANZAS_SLOW.increment();
+        base::metrics::STANZAS_SLOW.increment();
         let entry = Entry {
             number: slow_stanzas.add(queued),
             session: sender.clone(),

@@ -53,7 +53,9 @@ impl Router {
             if let Some(answer) = stanza.bounce(error)
                 && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
             {
-                monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
+                base::metrics::STANZAS_RETURNED
+                    .with(error.condition.as_str())
+                    .increment();
                 self.route_bounce(answer).await;
             }
         }
@@ -75,7 +77,9 @@ impl Router {
         if expects_answer(stanza)
             && let Some(answer) = stanza.bounce(error)
         {
-            monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
+            base::metrics::STANZAS_RETURNED
+                .with(error.condition.as_str())
+                .increment();
             self.route_bounce(answer).await;
         }
     }

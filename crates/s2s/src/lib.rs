@@ -55,7 +55,7 @@ use service::RemoteService;
 use verification::CheckLimits;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &incoming::budget::BYTES,
     &incoming::budget::STREAMS,
     &incoming::budget::NETWORK_UNPROVED,

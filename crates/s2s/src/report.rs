@@ -80,7 +80,7 @@ pub struct StreamCounts {
     pub waiting: usize,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "s2s.list": ListConnections => Vec<RemoteConnection>;
     "s2s.close": CloseConnections => usize;
 }

@@ -25,7 +25,7 @@ enum Message<'a> {
     Retry(&'a str),
 }
 
-rpc::message!(NAME, Message<'_>);
+base::rpc::message!(NAME, Message<'_>);
 
 /// Receives the stanzas for other servers. The router has it as long as it runs.
 pub(crate) struct RemoteService(pub(crate) Weak<Server>);
@@ -74,7 +74,7 @@ impl Service for RemoteService {
     }
 
     async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
-        if let (Some(server), Some(Message::Retry(remote))) = (self.0.upgrade(), rpc::decode(node, &message)) {
+        if let (Some(server), Some(Message::Retry(remote))) = (self.0.upgrade(), base::rpc::decode(node, &message)) {
             server.links.retry(remote);
         }
     }
@@ -109,7 +109,7 @@ impl Server {
             return Ok(());
         }
         let pair = Pair::of(from, to);
-        monitoring::S2S_STANZAS_SENT.increment();
+        base::metrics::S2S_STANZAS_SENT.increment();
         self.router
             .tracer()
             .trace_outgoing(stanza, router::Step::QueuedForServer);

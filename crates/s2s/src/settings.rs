@@ -2,9 +2,11 @@
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
-use limits::Rate;
+use base::{
+    limits::Rate,
+    settings::{Check, DAY, Properties, StaticText},
+};
 use protocol::{Jid, stream::Limits};
-use setting::{Check, DAY, Properties, StaticText};
 use stream::QueueLimits;
 use transport::Network;
 
@@ -12,7 +14,7 @@ use transport::Network;
 const SKIPPED_BYTES: usize = 16 << 20;
 
 /// Settings that may change at any time. They apply to new streams; the rules for domains apply at once.
-pub type LiveSettings = setting::Live<Settings>;
+pub type LiveSettings = base::settings::Live<Settings>;
 
 /// Rules and limits of connections with other servers.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

@@ -4,7 +4,7 @@
 //! Otherwise its recipient has asked for it, as for an answer or the messages of a room. Local accounts and remote domains
 //! have separate budgets, so other servers cannot keep local users from writing.
 
-use limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::{Router, Trust};
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use limits::{Budget, Limit, Permit, UNLIMITED};
+use base::limits::{Budget, Limit, Permit, UNLIMITED};
 use transport::client_network;
 
 /// A budget with a share for each address, and a larger one for each network.

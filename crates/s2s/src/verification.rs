@@ -8,7 +8,7 @@
 
 use std::{future::pending, net::IpAddr, sync::Arc, time::Duration};
 
-use limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, UNLIMITED, Unit};
 use protocol::{
     Condition, Jid, StanzaError,
     jid::registrable_domain,
@@ -161,7 +161,7 @@ fn take_for_domain(
     server: &Server,
     assertion: &Assertion,
     addresses: &[Address],
-) -> Result<Option<Permit<String>>, limits::Full> {
+) -> Result<Option<Permit<String>>, base::limits::Full> {
     let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(assertion.source);
     let is_trusted = |domain: Jid| server.router.trust_policy().trust_of_server(&domain) == Trust::Trusted;
     if addresses.iter().any(is_source) || assertion.domains.from.parse().is_ok_and(is_trusted) {

@@ -31,7 +31,7 @@ impl SecretKey {
     /// Creates a random key.
     #[must_use]
     pub fn generate() -> Self {
-        Self(secure_random::bytes())
+        Self(base::random::bytes())
     }
 
     /// Parses 64 hexadecimal digits, the output of `openssl rand -hex 32`; none if the text is not valid.

@@ -14,11 +14,11 @@ use std::{
     time::Duration,
 };
 
+use base::rpc::Handlers;
 use cluster::{Cluster, MemberStatus, NodeId, Targets};
 use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
 use text::{Text, text};
@@ -50,7 +50,7 @@ struct Current {
 #[derive(Serialize, Deserialize)]
 struct AskKey(KeyId);
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.secret_key": AskKey => Option<String>;
 }
 
@@ -145,7 +145,7 @@ impl KeyFile {
             Ok(Some(old)) => Some(self.retired_path(old.id())),
             Ok(None) => None,
             // An unreadable file may still hold the only copy of a key.
-            Err(_) => Some(self.retired_path(secure_random::bytes())),
+            Err(_) => Some(self.retired_path(base::random::bytes())),
         };
         self.write(key, retired.as_deref())
             .map_err(|error| text!("{file} cannot be written: {error}", file = self.path.display()))

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
+use base::settings::{Check, Properties, SHORT};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, errors::ErrorKind, jwk::Jwk};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use setting::{Check, Properties, SHORT};
 use text::{StaticText, Text, text};
 use tokio::time::Instant;
 

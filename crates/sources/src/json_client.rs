@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use base::settings::Check;
 use hyper::{Request, StatusCode, header};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use setting::Check;
 use text::{StaticText, Text, text};
 use url::Url;
 
@@ -27,7 +27,7 @@ pub(crate) const URL: Check = Check {
 };
 
 /// Settings of every connection that can be without TLS.
-#[derive(Clone, Copy, setting::Properties)]
+#[derive(Clone, Copy, base::settings::Properties)]
 pub(crate) struct Encryption {
     /// Without encryption, anyone on the network path can read passwords and forge responses. Connections within this
     /// machine are always allowed.

@@ -52,4 +52,4 @@ pub use settings::{Settings, SourceConfig};
 pub use sign_on::{Attempt, ProviderName, SignedOn};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&source::REQUESTS, &source::PASSWORDS, &logins::LOOKUPS];
+pub const LIMITS: &[&base::limits::Limit] = &[&source::REQUESTS, &source::PASSWORDS, &logins::LOOKUPS];

@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use auth::{AccountChange, Decision, Proof, SourceNeeds};
-use limits::{Bound, Limit, Rate, Unit};
+use base::limits::{Bound, Limit, Rate, Unit};
 use protocol::{
     Jid,
     sasl::{Failure, FailureCondition},

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use argon2::PasswordVerifier;
 use aws_lc_rs::pbkdf2;
+use base::settings::Check;
 use data_encoding::{BASE64_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
-use setting::Check;
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
 use text::{StaticText, text};

@@ -7,8 +7,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::limits::KeyedRate;
 use http_client::TlsSource;
-use limits::KeyedRate;
 use protocol::Jid;
 use router::Router;
 use sealing::Sealing;

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use jobs::{Done, HOUR, Job, MINUTE};
+use base::jobs::{Done, HOUR, Job, MINUTE};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{SourceComparison, StorageError};
@@ -235,7 +235,7 @@ fn settings_digest(order: &Order) -> String {
     for config in order.0.iter().map(|source| &source.config) {
         text += &config.name;
         for (name, value) in &config.settings {
-            let value = if setting::is_secret_name(name) {
+            let value = if base::settings::is_secret_name(name) {
                 &crate::password_hash::version(value)
             } else {
                 value

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use base::settings::{Check, DAY, Properties, Values, is_secret_name};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
-use setting::{Check, DAY, Properties, Values, is_secret_name};
 use storage::SourceLink;
 use text::{StaticText, Text, text};
 
@@ -251,7 +251,7 @@ mod tests {
         assert!(with_secret.eq(Settings::PROPERTIES.into_iter().zip([false, true, false, false])));
         let values = changes
             .into_iter()
-            .map(|(name, text)| (name, setting::Value::Text(text)));
+            .map(|(name, text)| (name, base::settings::Value::Text(text)));
         assert!(Values(values.collect()).read::<Settings>().by_host() == hosts);
     }
 

@@ -3,16 +3,18 @@
 use std::{any::Any, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use base::{
+    limits::{Bound, Budget, Limit, Permit, Unit},
+    settings::{Check, DAY, Properties, SHORT},
+};
 use futures_util::FutureExt;
 use http_client::TlsSource;
-use limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, jid::escaping};
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
 };
-use setting::{Check, DAY, Properties, SHORT};
 use text::{StaticText, Text, text};
 use tokio::time::{Instant, timeout};
 
@@ -292,7 +294,7 @@ impl Source {
         &self,
         work: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
-        let _turn = self.turn(&self.requests, limits::current_client()).await?;
+        let _turn = self.turn(&self.requests, base::limits::current_client()).await?;
         let result = guarded(self.common.timeout, work).await;
         self.note(result.as_ref().err());
         result

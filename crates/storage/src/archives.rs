@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use base::settings::Choice;
 use serde::{Deserialize, Serialize};
-use setting::Choice;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};

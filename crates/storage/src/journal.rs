@@ -205,7 +205,7 @@ impl Transaction {
     /// Records in the journal that this transaction changes cached data.
     pub(crate) async fn journal(&mut self, changed: Changed) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO change_journal (id, kind, subject, seen_at) VALUES (?, ?, ?, ?)";
-        let id = i64::from_be_bytes(secure_random::bytes());
+        let id = i64::from_be_bytes(base::random::bytes());
         let (kind, subject) = changed.columns();
         self.execute(ADD, args![id, kind, subject, UNSTAMPED]).await.map(drop)
     }

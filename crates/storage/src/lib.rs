@@ -226,4 +226,4 @@ pub use waiting::{Removal, Waiting};
 pub use young_uses::YoungUse;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&log::QUEUE, &db::CLIENT_SHARE];
+pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE, &db::CLIENT_SHARE];

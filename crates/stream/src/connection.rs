@@ -171,7 +171,9 @@ impl dyn Connection + '_ {
 
     /// Answers a stanza with an error where the RFC allows one, and counts it.
     pub fn refuse(&mut self, stanza: &Stanza, error: &StanzaError) {
-        monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
+        base::metrics::STANZAS_REFUSED
+            .with(error.condition.as_str())
+            .increment();
         if let Some(answer) = stanza.bounce(error) {
             self.write_stanza(&answer);
         }

@@ -58,5 +58,5 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// If the system has no random source.
 #[must_use]
 pub fn random_id() -> String {
-    URL_SAFE_NO_PAD.encode(secure_random::bytes::<16>())
+    URL_SAFE_NO_PAD.encode(base::random::bytes::<16>())
 }

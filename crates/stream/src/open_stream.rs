@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use limits::{Rate, RateLimit};
+use base::limits::{Rate, RateLimit};
 use protocol::{Stanza, StreamError, stream::Frame};
 
 use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, TimerEvent};

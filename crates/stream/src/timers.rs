@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use limits::RateLimit;
+use base::limits::RateLimit;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::Connection;

@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::snapshot;
 
-/// Checks the snapshot of a request and its response. [`rpc::requests!`] generates the call.
-pub fn check_request<R: rpc::Request>() {
+/// Checks the snapshot of a request and its response. [`base::rpc::requests!`] generates the call.
+pub fn check_request<R: base::rpc::Request>() {
     let text = format!("# request\n{}\n# response\n{}", render::<R>(), render::<R::Response>());
     check_text(&format!("rpc.{}", R::NAME), &text);
 }
 
-/// Checks the snapshot of a service's one-way messages. [`rpc::message!`] generates the call.
-pub fn check_message<M: rpc::Message + Deserialize<'static>>() {
+/// Checks the snapshot of a service's one-way messages. [`base::rpc::message!`] generates the call.
+pub fn check_message<M: base::rpc::Message + Deserialize<'static>>() {
     check::<M>(&format!("message.{}", M::SERVICE));
 }
 
@@ -40,8 +40,8 @@ fn render<T: Serialize + Deserialize<'static>>() -> String {
     let mut text = String::new();
     for (description, sample) in sampler::samples::<T>() {
         // Leaked, because `T` may borrow from it.
-        let bytes: &'static [u8] = rpc::to_vec(&sample).leak();
-        let again = rpc::decode::<T>(0, bytes).map(|decoded| rpc::to_vec(&decoded));
+        let bytes: &'static [u8] = base::rpc::to_vec(&sample).leak();
+        let again = base::rpc::decode::<T>(0, bytes).map(|decoded| base::rpc::to_vec(&decoded));
         assert_eq!(again.as_deref(), Some(bytes), "round trip of {description}");
 
         text += &format!("{description}\n  [{}]\n", HEXLOWER.encode(bytes));

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, future::ready, path::PathBuf, sync::Arc};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::ServerFiles;
+use base::settings::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
 use logins::Logins;
 use ops::{
@@ -25,7 +26,6 @@ use ops::{
 use parking_lot::Mutex;
 use router::Router;
 use sealing::{KeyId, KeyStore, Sealing, SecretKey};
-use setting::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use storage::Storage;
 use text::{StaticText, Text};
 use transport::PublicUrl;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, RateLimit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, RateLimit, UNLIMITED, Unit};
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 
@@ -175,7 +175,7 @@ impl ConnectionLimiter {
     /// Reserves one of [`ConnectionLimits::connections`] slots.
     pub(crate) fn reserve(self: &Arc<Self>) -> Result<Slot, Refusal> {
         let permit = self.open.try_take((), 1).map_err(|_| Refusal::Full)?;
-        monitoring::CONNECTIONS_OPEN.increment();
+        base::metrics::CONNECTIONS_OPEN.increment();
         Ok(Slot {
             limiter: Arc::clone(self),
             _permit: permit,
@@ -195,7 +195,7 @@ impl ConnectionLimiter {
     /// Counts a refusal and logs it, at most once a minute for each address. The administrator knows which
     /// networks are blocked.
     pub(crate) fn refuse(&self, address: IpAddr, refusal: Refusal, now: Instant) {
-        monitoring::CONNECTIONS_REFUSED.with(refusal.label()).increment();
+        base::metrics::CONNECTIONS_REFUSED.with(refusal.label()).increment();
         if refusal == Refusal::Address {
             *self.last_at_limit.lock() = Some((address, now));
         }
@@ -255,7 +255,7 @@ impl Slot {
     /// Counts the connection for its address, unless that has reached one of its limits.
     pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, Refusal> {
         let client = self.limiter.admit(address, now)?;
-        monitoring::CONNECTIONS_ACCEPTED.increment();
+        base::metrics::CONNECTIONS_ACCEPTED.increment();
         Ok(ConnectionPermit {
             slot: self,
             client,
@@ -266,7 +266,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        monitoring::CONNECTIONS_OPEN.decrement();
+        base::metrics::CONNECTIONS_OPEN.decrement();
     }
 }
 

@@ -49,7 +49,7 @@ pub use virtual_network::{
 };
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[
+pub const LIMITS: &[&base::limits::Limit] = &[
     &connection_limiter::OPEN,
     &connection_limiter::OPEN_OF_ADDRESS,
     &connection_limiter::KNOWN_USERS,

@@ -1,6 +1,6 @@
 //! Settings of listeners, connection limits and TLS. The defaults suit a small server and hold for a large one.
 
-use setting::{Check, Choice, Properties, StaticText};
+use base::settings::{Check, Choice, Properties, StaticText};
 use std::time::Duration;
 
 use crate::Network;

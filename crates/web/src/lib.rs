@@ -7,7 +7,7 @@
 //! | BOSH sessions | `bosh/` |
 //! | uploaded files | `file_pages/` |
 //! | `/healthz`, `/readyz` | `health` |
-//! | `/metrics` | here; the crate `monitoring` has the metrics |
+//! | `/metrics` | here; the module `base::metrics` has the metrics |
 //! | listener and connection limits of everything else | `serve`, `connection_slots` |
 //! | security headers of all responses | `sandbox` |
 //! | addresses of clients behind a proxy | `forwarded` |
@@ -45,7 +45,7 @@ use axum::{Router, extract::State, http::header::CONTENT_TYPE, response::IntoRes
 use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&clients::LARGE_REQUESTS, &clients::UNREAD, &file_pages::DOWNLOADS];
+pub const LIMITS: &[&base::limits::Limit] = &[&clients::LARGE_REQUESTS, &clients::UNREAD, &file_pages::DOWNLOADS];
 
 /// XEPs about HTTP.
 pub const XEPS: &[Xep] = &[

@@ -116,7 +116,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     let open = TaskTracker::new();
     while let Some((stream, peer)) = accept(&listener, &stop).await {
         let Some(slot) = slots.take(peer.ip(), server.is_proxy(peer.ip())) else {
-            monitoring::HTTP_CONNECTIONS_REFUSED.increment();
+            base::metrics::HTTP_CONNECTIONS_REFUSED.increment();
             tracing::debug!(%peer, "HTTP connection refused: too many requests are open");
             continue;
         };
@@ -192,7 +192,7 @@ impl Server {
                 request.extensions_mut().insert(ConnectInfo(client));
             }
             let network = transport::client_network(client.unwrap_or(peer.ip()));
-            let response = limits::with_client(network, pages.call(request.map(JoinedBody::new)));
+            let response = base::limits::with_client(network, pages.call(request.map(JoinedBody::new)));
             async move {
                 let Ok(response) = response.await;
                 Ok::<_, Infallible>(sandbox::by_default(response).map(|body| BusyBody::new(body, busy)))

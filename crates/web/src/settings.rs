@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use setting::{Check, Properties, StaticText};
+use base::settings::{Check, Properties, StaticText};
 use transport::Network;
 
 use crate::BoshSettings;

@@ -289,7 +289,7 @@ async fn handlers_get_the_address_of_the_client_behind_a_listed_proxy() {
         let client = request.extensions().get::<ConnectInfo<IpAddr>>();
         let charged = client.map_or([127, 0, 0, 1].into(), |ConnectInfo(client)| *client);
         assert_eq!(
-            limits::current_client(),
+            base::limits::current_client(),
             Some(charged),
             "shared queues charge the client"
         );

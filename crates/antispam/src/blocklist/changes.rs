@@ -154,7 +154,7 @@ struct Apply {
     version: i64,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "blocklist.apply": Apply => Option<(u64, u64)>;
 }
 
@@ -171,7 +171,7 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Removing;
 
-rpc::message!(NAME, Removing);
+base::rpc::message!(NAME, Removing);
 
 /// Receives the messages of other nodes. It has no domain.
 pub(crate) struct BlocklistService;

@@ -4,12 +4,12 @@
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use auth::{Authenticator, CountedLogin, LoginKind, LoginSource, SharedFailures, SourceFailures};
+use base::rpc::Handlers;
 use cluster::{
     CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
 };
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{StaticText, counted};
 use tokio::sync::mpsc;
@@ -40,7 +40,7 @@ pub struct FailedLogins {
 #[derive(Serialize, Deserialize)]
 pub struct ForgetFailures(pub Option<IpAddr>);
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.forget-failures": ForgetFailures => ();
 }
 
@@ -114,7 +114,7 @@ impl SharedFailures for SharedCounter {
 
     fn record(&self, login: CountedLogin) {
         if self.logins.try_send(login).is_err() {
-            monitoring::AUTH_LOGINS_NOT_SHARED.increment();
+            base::metrics::AUTH_LOGINS_NOT_SHARED.increment();
         }
     }
 }

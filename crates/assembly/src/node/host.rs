@@ -196,7 +196,7 @@ impl ClusterHandler for ClusterHost {
     }
 
     fn on_fenced(&self) {
-        monitoring::CLUSTER_FENCED.increment();
+        base::metrics::CLUSTER_FENCED.increment();
         let grace = Duration::from_secs(u64::from(self.settings.borrow().fence_grace_secs));
         let (router, current) = (Arc::clone(&self.router), self.membership());
         let peers = current.as_ref().map(|membership| self.to_peers(membership));

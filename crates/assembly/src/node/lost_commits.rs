@@ -17,7 +17,7 @@ pub(super) async fn follow(router: Arc<Router>) {
                 "the database has lost changes that it had confirmed, probably in a failover to a standby that was behind; \
                  messages, accounts and settings of that time may be missing"
             );
-            monitoring::DATABASE_COMMITS_LOST.increment();
+            base::metrics::DATABASE_COMMITS_LOST.increment();
             router.on_commits_lost().await;
         }
     }

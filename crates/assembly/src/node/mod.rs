@@ -20,11 +20,11 @@ mod shutdown;
 use std::sync::Arc;
 
 use antispam::Antispam;
+use base::settings::Current;
 use c2s::Begin;
 use cluster::{Cluster, ClusterServices, Options, Settings, StartError};
 use push::Devices;
 use router::{Resync, Router};
-use setting::Current;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use transport::Listener;
@@ -51,7 +51,7 @@ pub struct PendingNode {
     /// The cluster-wide lockout counters.
     pub failed_logins: FailedLogins,
     /// Handlers for requests of other nodes.
-    pub rpc: rpc::Handlers,
+    pub rpc: base::rpc::Handlers,
 }
 
 impl PendingNode {

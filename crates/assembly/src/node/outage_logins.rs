@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::Handlers;
 use cluster::{Cluster, Targets};
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use storage::{Accounts, LoginAnswer, LoginQuery};
 
@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Serialize, Deserialize)]
 struct FindLogin(LoginQuery);
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.find-login": FindLogin => LoginAnswer;
 }
 

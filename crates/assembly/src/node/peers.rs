@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::RpcError;
 use bytes::Bytes;
 use cluster::{Claims, DirectoryWriter, Fence, InsertError, Membership, NodeId};
 use protocol::Jid;
 use router::{ActivityGate, BoxFuture, Peers, PublishError, SessionEntry};
-use rpc::RpcError;
 use tokio::runtime::Handle;
 
 use super::entry::{self, EntryValue};

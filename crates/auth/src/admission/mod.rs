@@ -13,7 +13,7 @@ mod table;
 
 use std::{net::IpAddr, ops::Deref, sync::Arc};
 
-use limits::{Bound, Limit, Permit, Unit};
+use base::limits::{Bound, Limit, Permit, Unit};
 use protocol::{
     Jid,
     sasl::{Failure, FailureCondition},
@@ -92,7 +92,7 @@ pub struct AllowedNetworks {
 
 /// Charges the database queries, key derivations and backend requests of `work` to the share of `address`.
 pub fn on_behalf_of<F: Future>(address: IpAddr, work: F) -> impl Future<Output = F::Output> {
-    limits::with_client(client_network(address), work)
+    base::limits::with_client(client_network(address), work)
 }
 
 impl Authenticator {

@@ -41,8 +41,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use base::limits::{Bound, Limit, Unit};
 use jiff::Timestamp;
-use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::sasl::scram::Hash;
 use storage::AccountId;

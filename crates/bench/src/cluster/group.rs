@@ -88,7 +88,7 @@ impl Group {
         let services = ClusterServices {
             handler: Arc::new(NoClients),
             caches,
-            rpc: rpc::Handlers::default(),
+            rpc: base::rpc::Handlers::default(),
         };
         let registry = self.storage.cluster().clone();
         let cluster = Cluster::start(options(number), self.settings.subscribe(), registry, services).await?;

@@ -122,7 +122,7 @@ impl Negotiation {
         match outcome {
             Ok(bound) => Some((bound, self.connection?)),
             Err(ConnectionError::Stream(error)) => {
-                monitoring::C2S_NEGOTIATIONS_FAILED
+                base::metrics::C2S_NEGOTIATIONS_FAILED
                     .with(error.condition.as_str())
                     .increment();
                 self.close(&error).await;
@@ -141,7 +141,7 @@ impl Negotiation {
             let text = "the login took too long";
             return StreamError::with_text(StreamCondition::ConnectionTimeout, text).into();
         }
-        monitoring::C2S_NEGOTIATIONS_FAILED
+        base::metrics::C2S_NEGOTIATIONS_FAILED
             .with(StreamCondition::ConnectionTimeout.as_str())
             .increment();
         io::Error::from(io::ErrorKind::TimedOut).into()
@@ -151,7 +151,7 @@ impl Negotiation {
     async fn make_room(self) {
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
-        monitoring::C2S_NEGOTIATIONS_FAILED
+        base::metrics::C2S_NEGOTIATIONS_FAILED
             .with(error.condition.as_str())
             .increment();
         // It is sent in any case, unless the client does not read.

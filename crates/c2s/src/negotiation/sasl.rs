@@ -114,7 +114,7 @@ impl Negotiation {
 
     /// Counts a failed attempt. Too many end the stream.
     pub(super) fn count_failure(&mut self) -> Result<(), StreamError> {
-        monitoring::C2S_SASL_FAILURES.increment();
+        base::metrics::C2S_SASL_FAILURES.increment();
         self.sasl_failures += 1;
         if self.sasl_failures < self.settings.sasl_tries {
             return Ok(());

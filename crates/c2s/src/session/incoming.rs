@@ -138,7 +138,9 @@ impl ConnectedStream {
 
 /// The answer to a refused stanza, if an error may be sent for it. Counts the refusal.
 fn refusal(stanza: &Stanza, error: &StanzaError) -> Option<Stanza> {
-    monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
+    base::metrics::STANZAS_REFUSED
+        .with(error.condition.as_str())
+        .increment();
     stanza.bounce(error)
 }
 

@@ -116,7 +116,7 @@ impl ConnectedStream {
         if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
             // The clock of another node may be ahead.
             let latency = Duration::try_from(now.duration_since(sent_at)).unwrap_or_default();
-            monitoring::DELIVERY_TIME.record(latency);
+            base::metrics::DELIVERY_TIME.record(latency);
         }
     }
 

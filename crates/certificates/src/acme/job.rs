@@ -3,9 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::jobs::{Done, Job, Outcome};
 use cluster::Fence;
 use jiff::Timestamp;
-use jobs::{Done, Job, Outcome};
 use ops::{OpsError, Services};
 use rustls::ClientConfig;
 use storage::{Changes, Host};
@@ -90,7 +90,7 @@ impl AcmeJob {
         wanted: &DueHost,
         refused: &mut Option<Failure>,
     ) -> Result<(), OpsError> {
-        let (host, claim_id) = (&wanted.host, secure_random::hex_id());
+        let (host, claim_id) = (&wanted.host, base::random::hex_id());
         if !self.services.subsystem::<Acme>().claim(host, &claim_id).await? {
             return Ok(());
         }

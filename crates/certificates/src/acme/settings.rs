@@ -1,6 +1,6 @@
 //! Settings for automatic certificate orders.
 
-use setting::{Check, Properties, SHORT, StaticText};
+use base::settings::{Check, Properties, SHORT, StaticText};
 use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};

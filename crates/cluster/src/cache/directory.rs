@@ -199,7 +199,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
                 stamp: entry.generation,
                 seq: self.directory.next_seq.fetch_add(1, Ordering::Relaxed),
                 expires_at_micros: None,
-                value: rpc::encode(&entry.value),
+                value: base::rpc::encode(&entry.value),
             },
             expect,
         })
@@ -213,7 +213,7 @@ fn decode<V: DeserializeOwned>(
     value: &[u8],
 ) -> Option<DirectoryEntry<V>> {
     let node = owner?;
-    let value = rpc::decode(node.0, value)?;
+    let value = base::rpc::decode(node.0, value)?;
     Some(DirectoryEntry {
         key,
         node,

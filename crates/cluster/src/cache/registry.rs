@@ -236,5 +236,5 @@ impl ClusteredCache {
 
 /// Random number, unique in practice.
 pub(super) fn random_id() -> u64 {
-    u64::from_be_bytes(secure_random::bytes())
+    u64::from_be_bytes(base::random::bytes())
 }

@@ -22,8 +22,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
+use base::settings::{Check, Choice, Properties, StaticText};
 use futures_util::future::BoxFuture;
-use setting::{Check, Choice, Properties, StaticText};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;

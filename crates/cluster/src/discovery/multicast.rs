@@ -39,7 +39,7 @@ impl MulticastSocket {
             group,
             key: local.beacon_key.clone(),
             beacon: Beacon {
-                sender: u64::from_be_bytes(secure_random::bytes()),
+                sender: u64::from_be_bytes(base::random::bytes()),
                 addresses: local.addresses.clone(),
             },
         })
@@ -78,7 +78,7 @@ impl MulticastSocket {
         let beacon = match Beacon::open(datagram, &self.key) {
             Ok(beacon) => beacon,
             Err(refusal) => {
-                monitoring::CLUSTER_BEACONS_REFUSED.with(refusal.name()).increment();
+                base::metrics::CLUSTER_BEACONS_REFUSED.with(refusal.name()).increment();
                 return false;
             }
         };

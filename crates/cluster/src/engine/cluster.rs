@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::rpc::{Request, RpcError};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use rpc::{Request, RpcError};
 use storage::{NewServer, NodeStatus, ServerState, StorageError};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};

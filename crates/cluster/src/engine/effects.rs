@@ -281,6 +281,6 @@ fn lease_millis(driver: &Driver) -> u32 {
 
 fn new_group() -> u128 {
     let mut bytes = [0; 16];
-    secure_random::fill(&mut bytes);
+    base::random::fill(&mut bytes);
     u128::from_be_bytes(bytes)
 }

@@ -28,7 +28,7 @@ pub struct ClusterServices {
     /// The clustered cache.
     pub caches: ClusteredCache,
     /// Handlers for requests from other nodes.
-    pub rpc: rpc::Handlers,
+    pub rpc: base::rpc::Handlers,
 }
 
 /// Callbacks of the cluster. All callbacks for one membership end before those for the next begin.

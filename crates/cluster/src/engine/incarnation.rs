@@ -151,7 +151,7 @@ impl Driver {
             services: self.services.clone(),
             server_keys: Arc::clone(&self.server_keys),
         });
-        let random = Arc::new(|| u64::from_be_bytes(secure_random::bytes()));
+        let random = Arc::new(|| u64::from_be_bytes(base::random::bytes()));
         let runtime = tokio::runtime::Handle::current();
         let links = Links::open(port, identity, settings, link_handler, &runtime, random);
         let links = Arc::new(links.map_err(|error| format!("the cluster port could not be used: {error}"))?);

@@ -32,7 +32,7 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
             return Err(IdentityError::SecretMissing.into());
         }
         let mut candidate = [0; 32];
-        secure_random::fill(&mut candidate);
+        base::random::fill(&mut candidate);
         return Ok(SharedKeys {
             authority: None,
             beacon_key: BeaconKey::derive(&registry.announcement_key(&candidate).await?),

@@ -40,7 +40,7 @@ impl LinkHandler {
     /// Sends an input to the driver. If the inbox is full, the input is dropped; its sender repeats it.
     fn send_input(&self, input: Input) {
         if self.inbox.try_send(input).is_err() {
-            monitoring::CLUSTER_INPUTS_DROPPED.increment();
+            base::metrics::CLUSTER_INPUTS_DROPPED.increment();
         }
     }
 

@@ -6,10 +6,10 @@ use std::sync::{
 };
 use std::time::Duration;
 
+use base::rpc::RpcError;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use rpc::RpcError;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -153,14 +153,14 @@ impl Membership {
         match self.links.send(node, message) {
             Ok(pause) => Ok(pause),
             Err(Full(message)) => {
-                monitoring::CLUSTER_MESSAGES_REFUSED.increment();
+                base::metrics::CLUSTER_MESSAGES_REFUSED.increment();
                 Err(message)
             }
             Err(Unknown(message) | TooLong(message)) => Err(message),
         }
     }
 
-    /// The transport of [`rpc`]: sends an encoded request to members, and returns one result for each.
+    /// The transport of [`base::rpc`]: sends an encoded request to members, and returns one result for each.
     #[crate::boxed]
     pub async fn ask(
         &self,

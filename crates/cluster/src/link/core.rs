@@ -222,7 +222,7 @@ impl Core {
 
     fn count_stranger(&self, reason: &'static str) {
         self.strangers.fetch_add(1, Ordering::Relaxed);
-        monitoring::CLUSTER_STRANGERS.with(reason).increment();
+        base::metrics::CLUSTER_STRANGERS.with(reason).increment();
     }
 }
 

@@ -131,7 +131,7 @@ impl RaftNetwork<Types> for PeerNetwork {
 impl PeerNetwork {
     /// Sends a snapshot piece by piece, so that a link never holds more than one piece.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<Types>) -> Result<SnapshotResponse<u64>, CallError> {
-        let transfer = u64::from_be_bytes(secure_random::bytes());
+        let transfer = u64::from_be_bytes(base::random::bytes());
         let mut pieces = 0;
         for piece in snapshot.snapshot.pieces() {
             let (index, bytes) = (pieces, piece.into());

@@ -4,7 +4,7 @@ use askama::Template;
 use ops::{
     Operation as _, OpsError,
     accounts::Password,
-    setting::Value,
+    settings::Value,
     sources::{Kind, ListSources, SetSource, Source, SourceChange, SourceReport, TestSource},
 };
 

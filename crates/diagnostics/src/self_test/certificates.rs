@@ -3,10 +3,10 @@
 
 use std::{future::ready, time::Duration};
 
+use base::rpc::Handlers;
 use certificates::CertificateManager;
 use cluster::Targets;
 use protocol::sasl::scram::Hash;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{Text, text};
 use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnected, TlsTarget, TrustAnchors};
@@ -20,7 +20,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Serialize, Deserialize)]
 struct AskCertificates;
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.certificate_hashes": AskCertificates => Vec<Vec<u8>>;
 }
 

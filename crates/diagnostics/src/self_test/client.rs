@@ -116,7 +116,7 @@ impl Client {
 
     /// Sends a message to the own session, and waits for it.
     pub(super) async fn echo(&mut self, own: Jid) -> StepResult<()> {
-        let body = secure_random::hex_id();
+        let body = base::random::hex_id();
         let message = Stanza::message(MessageType::Chat).to(own);
         let message = message.child(&Element::new("body", ns::CLIENT).text(&body));
         let error = match self.exchange(message).await {
@@ -195,7 +195,7 @@ impl Client {
 
     /// Sends a stanza with a new id, and returns the next one with that id.
     async fn exchange(&mut self, stanza: Stanza) -> Result<Stanza, ClientError> {
-        let id = secure_random::hex_id();
+        let id = base::random::hex_id();
         self.connection.write_stanza(&stanza.id(&id));
         loop {
             if let Frame::Stanza(answer) = self.next_frame().await?

@@ -23,10 +23,10 @@ use std::{sync::Arc, time::Duration};
 
 use ::certificates::CertificateManager;
 use auth::Authenticator;
+use base::settings::Live;
 use cluster::Cluster;
 use files::Files;
 use ops::server::{SelfTestSettings, SelfTestStep, StepKind, TestOutcome};
-use setting::Live;
 use text::{StaticText, Text, text};
 use tokio::time::{Instant, timeout};
 

@@ -38,7 +38,7 @@ pub(super) async fn test(client: &mut Client, files: &Files, verifier: &Verifier
     let Some((put, get)) = steps.run(StepKind::UploadSlot, slot(client)).await else {
         return;
     };
-    let content: String = secure_random::hex_id().chars().cycle().take(SELF_TEST_BYTES).collect();
+    let content: String = base::random::hex_id().chars().cycle().take(SELF_TEST_BYTES).collect();
     if steps
         .run(StepKind::Upload, upload(verifier, &put, &content))
         .await

@@ -45,7 +45,7 @@ pub(crate) struct Archives {
     quotas: Arc<Quotas>,
     retractions: Arc<Retractions>,
     /// Pages that are being read, of accounts and of rooms.
-    reads: limits::Budget<String>,
+    reads: base::limits::Budget<String>,
 }
 
 impl Archives {

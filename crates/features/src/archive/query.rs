@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use limits::{Bound, Budget, Limit, Unit};
+use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError,
     xep::{

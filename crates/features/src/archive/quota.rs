@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use limits::{Bound, Budget, Limit, Unit};
+use base::limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::Context;

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use limits::{Bound, Budget, Limit, Unit};
+use base::limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Stanza, ns, xep::retraction};
 use router::{Account, Context};

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::query::Archive;
-use limits::{Bound, Budget, Full, Limit, Unit};
+use base::limits::{Bound, Budget, Full, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
     Condition, Element, ErrorType, IqType, Kind, Stanza, StanzaError, ns,

@@ -160,6 +160,6 @@ pub(crate) fn unavailable(session: &Jid) -> Stanza {
 /// Sends a session a stanza that is not stored. If the session has ended, the stanza is dropped.
 pub(crate) fn send_to_session(session: &Session, stanza: Stanza) {
     if session.inbox.push(Delivery::new(stanza)).is_err() {
-        monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
+        base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
     }
 }

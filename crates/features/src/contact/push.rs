@@ -86,7 +86,7 @@ pub(crate) fn item_push(to: &Jid, item: Element, version: &str) -> Stanza {
 
 /// An empty push to a client, with a random id that others cannot guess.
 pub(crate) fn new_push(to: &Jid) -> Stanza {
-    let id = format!("{:016x}", u64::from_be_bytes(secure_random::bytes()));
+    let id = format!("{:016x}", u64::from_be_bytes(base::random::bytes()));
     Stanza::iq(IqType::Set).from(to.to_bare()).to(to.clone()).id(&id)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use antispam::MissingAccounts;
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
 use router::{Account, Context, Trust};
 

@@ -92,7 +92,7 @@ impl MessageStore for Offline {
         cx.tracer().trace(message, Step::QuotaFull);
         match settings.policy {
             OfflinePolicy::StoreOrDrop | OfflinePolicy::Drop => {
-                monitoring::OFFLINE_MESSAGES_DROPPED.increment();
+                base::metrics::OFFLINE_MESSAGES_DROPPED.increment();
                 FilterResult::Drop
             }
             _ => FilterResult::Refuse(quota_full(message)),
@@ -179,19 +179,19 @@ fn drop_message(ack_guard: Option<AckGuard>) -> Result<Option<LogId>, StanzaErro
     if let Some(ack_guard) = ack_guard {
         ack_guard.settle();
     }
-    monitoring::OFFLINE_MESSAGES_DROPPED.increment();
+    base::metrics::OFFLINE_MESSAGES_DROPPED.increment();
     Ok(None)
 }
 
 /// Counts a bounced message and returns the error for its sender.
 fn bounce() -> StanzaError {
-    monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
+    base::metrics::OFFLINE_MESSAGES_BOUNCED.increment();
     Condition::ServiceUnavailable.into()
 }
 
 /// Like [`bounce`], for a message that finds no room. A chat room would remove an occupant for the usual error.
 fn quota_full(message: &Stanza) -> StanzaError {
-    monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
+    base::metrics::OFFLINE_MESSAGES_BOUNCED.increment();
     let is_of_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
     let is_private = is_of_occupant && message.kind != Kind::Message(MessageType::Groupchat);
     let condition = match message.has("x", ns::MUC_USER) {
@@ -213,7 +213,7 @@ impl Offline {
     ) -> Result<Option<LogId>, StanzaError> {
         let row = cx.append(account, message)?;
         account.mark_waiting(row);
-        monitoring::OFFLINE_MESSAGES_STORED.increment();
+        base::metrics::OFFLINE_MESSAGES_STORED.increment();
         cx.replay_again(account).await;
         Ok(Some(row))
     }
@@ -277,7 +277,7 @@ fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
         }
         LockError::Storage(error) => {
             tracing::warn!(target: "offline", %error, "could not read offline messages; retrying in 2 s");
-            monitoring::DATABASE_ERRORS.increment();
+            base::metrics::DATABASE_ERRORS.increment();
             ReplayEnd::Failed
         }
     }

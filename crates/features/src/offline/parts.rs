@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, Kind, MessageType, Stanza, sasl::anonymous::is_guest_name};
 use router::{Account, Context, Trust};
 use storage::{LogUsage, StorageError};

@@ -8,7 +8,7 @@ mod fetch;
 use std::time::Duration;
 
 use antispam::{Antispam, rtbl};
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Element, Stanza, ns};
 use router::{Context, Feature, async_trait};
 use storage::{JidHash, SharedListState, StorageError};

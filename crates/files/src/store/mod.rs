@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn an_error_of_s3_does_not_name_the_file() {
-        let id = secure_random::hex_id();
+        let id = base::random::hex_id();
         let error = StoreError::from(object_store::Error::NotFound {
             source: format!("GET https://s3.example/bucket/{id}?part=1: 404").into(),
             path: id.clone(),

@@ -5,7 +5,7 @@
 
 use std::{io, mem, sync::Arc, time::Duration};
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
 use storage::AccountId;
 use tokio::{

@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
+use base::rpc::Handlers;
 use bytes::Bytes;
 use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Targets};
 use parking_lot::Mutex;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use web::{Bosh, BoshCondition, BoshNodes, BoshResponse, BoxFuture};
@@ -38,7 +38,7 @@ struct Response {
     response: BoshResponse,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.bosh-request": Request => ();
     "hearth.bosh-response": Response => ();
 }

@@ -1,8 +1,8 @@
 //! Request that drains a server of the cluster: it hands over its sessions, then stops or restarts.
 
+use base::rpc::Handlers;
 use nix::sys::signal::{Signal, raise};
 use ops::cluster::AfterDrain;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::text;
 
@@ -10,7 +10,7 @@ use text::text;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Drain(pub(super) AfterDrain);
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.drain": Drain => ();
 }
 

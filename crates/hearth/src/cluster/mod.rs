@@ -23,13 +23,13 @@ use cluster::ClusteredCache;
 use router::Router;
 
 use crate::node_metrics::NodeMetrics;
+use base::logging::Logs;
 use certificates::CertificateManager;
-use logs::Logs;
 use sealing::KeyFile;
 
 /// Registers the handlers for administrative requests.
 pub(crate) fn register(
-    handlers: &rpc::Handlers,
+    handlers: &base::rpc::Handlers,
     router: &Arc<Router>,
     caches: &ClusteredCache,
     node_metrics: &Arc<NodeMetrics>,

@@ -3,6 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use assembly::{ClusterHost, FailedLogins, ForgetFailures};
+use base::rpc::{Request, RpcError};
 use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
@@ -13,7 +14,6 @@ use ops::{
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
-use rpc::{Request, RpcError};
 use storage::NodeStatus;
 use text::{Text, Translatable};
 

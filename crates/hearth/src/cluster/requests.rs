@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use base::{jobs::Runner, logging::Logs, rpc::Handlers};
 use certificates::{CertificateManager, LocalCertificates as _};
 use cluster::{ClusteredCache, FoundEntries, Search};
-use jobs::Runner;
-use logs::Logs;
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
@@ -13,13 +12,12 @@ use ops::{
     sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
 };
 use router::Router;
-use rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use text::{Text, text};
 
 use crate::node_metrics::NodeMetrics;
 
-rpc::requests! {
+base::rpc::requests! {
     "hearth.caches": AskCaches => Vec<CacheInfo>;
     "hearth.sessions": AskSessions => SessionList;
     "hearth.report": AskReport => NodeReport;

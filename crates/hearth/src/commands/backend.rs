@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 use api::LocalApi;
 use assembly::Platform;
 use backup::LocalFiles;
+use base::settings::Current;
 use certificates::CertificateManager;
 use cli::Connection;
 use config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url};
@@ -17,7 +18,6 @@ use ops::{
     server::NoServer,
     sessions::NoSessions,
 };
-use setting::Current;
 use storage::Storage;
 use tokio_util::task::TaskTracker;
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
+use base::settings::Value;
 use clap::{Args, Subcommand};
 use cli::{Client, Failure};
 use config::{Configuration, DataDir};
@@ -15,7 +16,6 @@ use diagnostics::coturn::{self, ConfigFile, Machine, PortRange, Relay};
 use ops::properties::{SetProperty, ShowProperty};
 use protocol::xep::external_services::{ExternalService, ServiceKind, Transport};
 use serde_json::json;
-use setting::Value;
 use tokio::process::Command;
 
 const SECRET: &str = "external_services.secret";
@@ -183,7 +183,7 @@ async fn secret(client: &mut Client) -> Result<String, Failure> {
     if !stored.is_empty() {
         return Ok(stored);
     }
-    let secret = HEXLOWER.encode(&secure_random::bytes::<32>());
+    let secret = HEXLOWER.encode(&base::random::bytes::<32>());
     set(SECRET, &secret, client).await?;
     Ok(secret)
 }

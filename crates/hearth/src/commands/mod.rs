@@ -24,7 +24,7 @@ use calls::CallsCommand;
 use restore::RestoreOptions;
 
 use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
-use logs::Logs;
+use base::logging::Logs;
 
 /// Hearth, an XMPP chat server.
 #[derive(Debug, Parser)]

@@ -102,7 +102,7 @@ pub(super) async fn run(
         &storage,
         &sealing,
         &certificates,
-        &setting::Current::default(),
+        &base::settings::Current::default(),
     );
     let audit = Audit::new(storage.clone(), config.node_name.clone());
     let files = record_restore(

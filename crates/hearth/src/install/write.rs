@@ -6,9 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::settings::Value;
 use config::{is_toml, to_toml};
 use logins::Written;
-use setting::Value;
 use text::{Text, text};
 
 /// Inserts the lines at the beginning, before any table. If the file cannot be written, or would no longer be valid

@@ -6,9 +6,9 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use assembly::ClusterHost;
 use backup::{BackupSettings, LastBackup};
+use base::metrics::{Exporter, Scrape};
 use cluster::{Cluster, ClusteredCache};
 use diagnostics::HealthMonitor;
-use monitoring::{Exporter, Scrape};
 use ops::{
     Services,
     cluster::{ClusterSummary, Clustering, NodeState},
@@ -89,48 +89,48 @@ impl Sources {
     fn process(&self, scrape: &mut Scrape) {
         let report = self.node_metrics.report(false);
         let build = [env!("CARGO_PKG_VERSION"), &*self.health.server];
-        scrape.set_for(&monitoring::BUILD_INFO, build, true);
-        scrape.set(&monitoring::READY, self.readiness.reasons().is_empty());
-        scrape.set(&monitoring::START_TIME, timestamp(report.started_at));
-        scrape.set(&monitoring::CPU_TIME, Duration::from_micros(cpu_micros()));
-        scrape.set(&monitoring::CPU_CORES, u64::from(report.cores));
-        scrape.set(&monitoring::RESIDENT_MEMORY, report.now.memory_bytes);
-        scrape.set(&monitoring::OPEN_FILES, report.now.descriptors);
-        scrape.set(&monitoring::OPEN_FILES_MAX, report.max_descriptors);
-        scrape.set(&monitoring::THREADS, report.now.threads);
-        scrape.set(&monitoring::TASKS, report.now.tasks);
+        scrape.set_for(&base::metrics::BUILD_INFO, build, true);
+        scrape.set(&base::metrics::READY, self.readiness.reasons().is_empty());
+        scrape.set(&base::metrics::START_TIME, timestamp(report.started_at));
+        scrape.set(&base::metrics::CPU_TIME, Duration::from_micros(cpu_micros()));
+        scrape.set(&base::metrics::CPU_CORES, u64::from(report.cores));
+        scrape.set(&base::metrics::RESIDENT_MEMORY, report.now.memory_bytes);
+        scrape.set(&base::metrics::OPEN_FILES, report.now.descriptors);
+        scrape.set(&base::metrics::OPEN_FILES_MAX, report.max_descriptors);
+        scrape.set(&base::metrics::THREADS, report.now.threads);
+        scrape.set(&base::metrics::TASKS, report.now.tasks);
     }
 
     fn xmpp(&self, scrape: &mut Scrape) {
         let traffic = self.router.directory().traffic();
-        monitoring::C2S_STANZAS.with("in").raise_to(traffic.stanzas_in);
-        monitoring::C2S_STANZAS.with("out").raise_to(traffic.stanzas_out);
-        monitoring::C2S_BYTES.with("in").raise_to(traffic.bytes_in);
-        monitoring::C2S_BYTES.with("out").raise_to(traffic.bytes_out);
-        scrape.set(&monitoring::SESSIONS, self.router.directory().len());
+        base::metrics::C2S_STANZAS.with("in").raise_to(traffic.stanzas_in);
+        base::metrics::C2S_STANZAS.with("out").raise_to(traffic.stanzas_out);
+        base::metrics::C2S_BYTES.with("in").raise_to(traffic.bytes_in);
+        base::metrics::C2S_BYTES.with("out").raise_to(traffic.bytes_out);
+        scrape.set(&base::metrics::SESSIONS, self.router.directory().len());
         let (rooms, occupants) = self.rooms.local_counts();
-        scrape.set(&monitoring::MUC_ROOMS, rooms);
-        scrape.set(&monitoring::MUC_OCCUPANTS, occupants);
+        scrape.set(&base::metrics::MUC_ROOMS, rooms);
+        scrape.set(&base::metrics::MUC_OCCUPANTS, occupants);
         let streams = self.remote_servers.stream_counts();
-        scrape.set_for(&monitoring::S2S_STREAMS, ["in"], streams.incoming);
-        scrape.set_for(&monitoring::S2S_STREAMS, ["out"], streams.outgoing);
-        scrape.set(&monitoring::S2S_STANZAS_WAITING, streams.waiting);
-        scrape.set(&monitoring::COMPONENTS, self.components.connected_count());
+        scrape.set_for(&base::metrics::S2S_STREAMS, ["in"], streams.incoming);
+        scrape.set_for(&base::metrics::S2S_STREAMS, ["out"], streams.outgoing);
+        scrape.set(&base::metrics::S2S_STANZAS_WAITING, streams.waiting);
+        scrape.set(&base::metrics::COMPONENTS, self.components.connected_count());
     }
 
     fn cluster(&self, scrape: &mut Scrape, summary: &ClusterSummary) {
         let (status, is_member) = (self.cluster.status(), summary.state == NodeState::Member);
-        scrape.set(&monitoring::CLUSTER_ENABLED, summary.state != NodeState::Alone);
-        scrape.set(&monitoring::CLUSTER_JOINED, is_member);
+        scrape.set(&base::metrics::CLUSTER_ENABLED, summary.state != NodeState::Alone);
+        scrape.set(&base::metrics::CLUSTER_JOINED, is_member);
         scrape.set(
-            &monitoring::CLUSTER_SENIOR,
+            &base::metrics::CLUSTER_SENIOR,
             is_member && status.senior == Some(status.node),
         );
-        scrape.set(&monitoring::CLUSTER_MEMBERS, summary.members);
-        scrape.set(&monitoring::CLUSTER_FAILED_SERVERS, summary.failed.len());
+        scrape.set(&base::metrics::CLUSTER_MEMBERS, summary.members);
+        scrape.set(&base::metrics::CLUSTER_FAILED_SERVERS, summary.failed.len());
         for cache in self.caches.info() {
-            scrape.set_for(&monitoring::CACHE_ENTRIES, [cache.name], cache.size.entries);
-            scrape.set_for(&monitoring::CACHE_BYTES, [cache.name], cache.size.bytes);
+            scrape.set_for(&base::metrics::CACHE_ENTRIES, [cache.name], cache.size.entries);
+            scrape.set_for(&base::metrics::CACHE_BYTES, [cache.name], cache.size.bytes);
         }
     }
 
@@ -142,12 +142,12 @@ impl Sources {
             // Node IDs change with each start; names do not. A link has none before its first connection.
             let Some(hello) = &link.hello else { continue };
             let peer = hello.name.as_str();
-            scrape.set_for(&monitoring::LINK_UP, [peer], link.control_is_up && link.data_is_up);
-            scrape.set_for(&monitoring::LINK_BYTES, [peer, "in"], link.bytes_in);
-            scrape.set_for(&monitoring::LINK_BYTES, [peer, "out"], link.bytes_out);
-            scrape.set_for(&monitoring::LINK_UNHANDLED, [peer], link.unhandled_messages);
+            scrape.set_for(&base::metrics::LINK_UP, [peer], link.control_is_up && link.data_is_up);
+            scrape.set_for(&base::metrics::LINK_BYTES, [peer, "in"], link.bytes_in);
+            scrape.set_for(&base::metrics::LINK_BYTES, [peer, "out"], link.bytes_out);
+            scrape.set_for(&base::metrics::LINK_UNHANDLED, [peer], link.unhandled_messages);
             if let Some(time) = link.round_trip {
-                scrape.set_for(&monitoring::LINK_ROUND_TRIP, [peer], time);
+                scrape.set_for(&base::metrics::LINK_ROUND_TRIP, [peer], time);
             }
         }
     }
@@ -155,20 +155,20 @@ impl Sources {
     fn database(&self, scrape: &mut Scrape) {
         let diagnostics = self.router.storage().diagnostics();
         for (name, pool) in ["general", "cluster"].into_iter().zip(diagnostics.pools()) {
-            scrape.set_for(&monitoring::POOL_OPEN, [name], pool.open);
-            scrape.set_for(&monitoring::POOL_BUSY, [name], pool.open.saturating_sub(pool.idle));
-            scrape.set_for(&monitoring::POOL_MAX, [name], pool.max);
-            scrape.set_for(&monitoring::POOL_WAITING, [name], pool.waiting);
+            scrape.set_for(&base::metrics::POOL_OPEN, [name], pool.open);
+            scrape.set_for(&base::metrics::POOL_BUSY, [name], pool.open.saturating_sub(pool.idle));
+            scrape.set_for(&base::metrics::POOL_MAX, [name], pool.max);
+            scrape.set_for(&base::metrics::POOL_WAITING, [name], pool.waiting);
         }
         let queue = diagnostics.queue();
-        scrape.set(&monitoring::LOG_QUEUE_ROWS, queue.rows);
-        scrape.set(&monitoring::LOG_QUEUE_ROWS_MAX, queue.rows_max);
+        scrape.set(&base::metrics::LOG_QUEUE_ROWS, queue.rows);
+        scrape.set(&base::metrics::LOG_QUEUE_ROWS_MAX, queue.rows_max);
     }
 
     fn self_test(&self, scrape: &mut Scrape) {
         let (tested_at, has_failed) = self.health.last_self_test().unwrap_or_default();
-        scrape.set(&monitoring::SELF_TEST_FAILED, has_failed);
-        scrape.set(&monitoring::SELF_TEST_LAST_RUN, timestamp(tested_at));
+        scrape.set(&base::metrics::SELF_TEST_FAILED, has_failed);
+        scrape.set(&base::metrics::SELF_TEST_LAST_RUN, timestamp(tested_at));
     }
 
     fn certificates(&self, scrape: &mut Scrape) {
@@ -177,9 +177,13 @@ impl Sources {
         certificates.sort_by_key(|certificate| Reverse(certificate.not_after));
         for certificate in certificates {
             let name = [certificate.names.first().map_or("", String::as_str)];
-            scrape.set_for(&monitoring::CERTIFICATE_EXPIRY, name, timestamp(certificate.not_after));
             scrape.set_for(
-                &monitoring::CERTIFICATE_WARNING,
+                &base::metrics::CERTIFICATE_EXPIRY,
+                name,
+                timestamp(certificate.not_after),
+            );
+            scrape.set_for(
+                &base::metrics::CERTIFICATE_WARNING,
                 name,
                 timestamp(certificate.expiry().warns_at),
             );
@@ -188,12 +192,12 @@ impl Sources {
 
     fn backups(&self, scrape: &mut Scrape) {
         scrape.set(
-            &monitoring::BACKUP_INTERVAL,
+            &base::metrics::BACKUP_INTERVAL,
             DAY * self.backup_settings.load().every_days,
         );
-        scrape.set(&monitoring::BACKUP_FAILED, self.last_backup.failure().is_some());
+        scrape.set(&base::metrics::BACKUP_FAILED, self.last_backup.failure().is_some());
         scrape.set(
-            &monitoring::BACKUP_LAST_SUCCESS,
+            &base::metrics::BACKUP_LAST_SUCCESS,
             timestamp(self.last_backup.made_at().unwrap_or_default()),
         );
     }
@@ -201,7 +205,7 @@ impl Sources {
     fn warnings(&self, scrape: &mut Scrape, summary: ClusterSummary) {
         let list = WarningList::of(summary, self.health.warnings(), &[]);
         let mut counts: BTreeMap<(&str, String, &str), u64> = BTreeMap::new();
-        for subject in monitoring::WARNING_SUBJECTS {
+        for subject in base::metrics::WARNING_SUBJECTS {
             counts.extend(
                 ["warning", "error"].map(|severity| ((&*self.health.server, (*subject).to_owned(), severity), 0)),
             );
@@ -213,7 +217,7 @@ impl Sources {
             }
         }
         for ((server, subject, severity), count) in counts {
-            scrape.set_for(&monitoring::WARNINGS, [server, subject.as_str(), severity], count);
+            scrape.set_for(&base::metrics::WARNINGS, [server, subject.as_str(), severity], count);
         }
     }
 }

@@ -20,11 +20,10 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use assembly::Platform;
+use base::{logging::Logs, metrics::Exporter};
 use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
 use features::UploadService;
 use logins::Setup;
-use logs::Logs;
-use monitoring::Exporter;
 use ops::chat_page::ChatPage;
 use storage::Storage;
 use tokio::sync::Notify;
@@ -172,7 +171,7 @@ impl Server {
 }
 
 /// Limits on connections. HTTP proxies have no limit per address, because their clients have.
-fn connection_limits(values: &setting::Values) -> ConnectionLimits {
+fn connection_limits(values: &base::settings::Values) -> ConnectionLimits {
     let mut limits: ConnectionLimits = values.read();
     limits.unlimited.extend(values.read::<web::HttpSettings>().proxies);
     limits

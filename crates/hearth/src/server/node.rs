@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use assembly::{ClusterHost, FailedLogins, PendingNode, Platform};
+use base::logging::Logs;
 use config::Config;
 use diagnostics::HealthMonitor;
-use logs::Logs;
 use ops::cluster::History;
 use transport::ConnectionLimiter;
 
@@ -25,7 +25,7 @@ pub(super) struct Node {
     pub(super) waits: Arc<Waits>,
     pub(super) history: History,
     pub(super) health: HealthMonitor,
-    pub(super) jobs: jobs::Runner,
+    pub(super) jobs: base::jobs::Runner,
 }
 
 impl Node {
@@ -58,7 +58,7 @@ impl Node {
         let health = HealthMonitor::new(&config.node_name);
         diagnostics::members::register(&pending.rpc, health.clone());
         diagnostics::self_test::register(&pending.rpc, xmpp.certificate_manager.clone());
-        let jobs = jobs::Runner::default();
+        let jobs = base::jobs::Runner::default();
         cluster::register_jobs(&pending.rpc, jobs.clone());
         cluster::register_backups(&pending.rpc, store.storage.clone());
         let bosh = BoshForwarding::register(&pending.rpc, &xmpp.bosh);

@@ -10,9 +10,9 @@ use sealing::Sealing;
 use storage::{Host, Storage};
 
 use crate::wiring;
+use base::settings::Current;
 use config::{Configuration, DataDir};
 use sealing::{KeyFile, KeyPepper};
-use setting::Current;
 
 /// The data directory and the open database.
 pub(super) struct Store {

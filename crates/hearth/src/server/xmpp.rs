@@ -5,9 +5,9 @@ use std::sync::Arc;
 use anyhow::Context;
 use assembly::{Clients, Federation, Parts, Platform, Server};
 use auth::{PepperReply, TokenPepper};
+use base::settings::Current;
 use certificates::{Authorities, CertificateManager};
 use config::Configuration;
-use setting::Current;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
 use web::Bosh;
 

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use monitoring::{Declaration, Kind, Label, declarations};
+use base::metrics::{Declaration, Kind, Label, declarations};
 use protocol::{Condition, StreamCondition, sasl::FailureCondition};
 use testkit::snapshot;
 

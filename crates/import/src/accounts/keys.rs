@@ -17,7 +17,7 @@ const SALT_BYTES: usize = 16;
 pub fn password_keys(password: &str, iterations: u32) -> Result<Credentials, BadPassword> {
     let prepared = saslprep(password)?;
     let keys = |hash| {
-        let salt = secure_random::bytes::<SALT_BYTES>().to_vec();
+        let salt = base::random::bytes::<SALT_BYTES>().to_vec();
         let derived = DerivedKeys::from_password(hash, &prepared, &salt, iterations);
         ScramKeys {
             salt,

@@ -1,5 +1,6 @@
 //! Settings, sources of accounts and roles. Most are set by their own operations, so the audit log has each of them.
 
+use base::settings::Value;
 use ops::{
     access::RevokeRole,
     compliance::EnableCompliance,
@@ -8,7 +9,6 @@ use ops::{
     rooms::SetRoomService,
     sources::{SetSource, SourceChange},
 };
-use setting::Value;
 use storage::OwnArchiveLimits;
 
 use super::{Writer, change::Change};

@@ -20,8 +20,8 @@ use auth::{
     Authenticator,
     admission::{Denial, EntryPoint, Grant, Subject},
 };
+use base::limits::KeyedRate;
 use jiff::Timestamp;
-use limits::KeyedRate;
 use ops::{
     Actor, OpsError, Role, Services, Subsystem,
     access::{ConsoleSettings, SecondFactorRule, Token, account_id},

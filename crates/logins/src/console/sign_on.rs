@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Instant};
 
 use auth::admission::{EntryPoint, Subject, on_behalf_of};
-use limits::{Bound, Limit, Rate, Unit};
+use base::limits::{Bound, Limit, Rate, Unit};
 use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
 use sources::{Attempt, SignedOn, SourceError};
 use text::{Translatable, text};

@@ -35,7 +35,7 @@ impl SelfService {
                 max = NAME_CHARS_MAX
             )));
         }
-        let (authenticator, secret) = (&self.services.authenticator, DeviceSecret::new(&secure_random::bytes()));
+        let (authenticator, secret) = (&self.services.authenticator, DeviceSecret::new(&base::random::bytes()));
         authenticator
             .add_device_password(&user.session.account, source, name, &secret, None)
             .await?;

@@ -21,8 +21,11 @@ use std::{
 
 use arc_swap::ArcSwap;
 use auth::admission::{EntryPoint, Grant, Subject};
+use base::{
+    limits::{Bound, KeyedRate, Limit, Rate, Unit},
+    settings::Properties,
+};
 use futures_util::{StreamExt, TryStreamExt};
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use ops::{
     access::Token,
     accounts::{Device, Password},
@@ -30,7 +33,6 @@ use ops::{
     prelude::*,
 };
 use protocol::{Jid, sasl::FailureCondition};
-use setting::Properties;
 use sources::SignedOn;
 use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use auth::admission::Grant;
-use limits::{Bound, Limit, Rate, Unit};
+use base::limits::{Bound, Limit, Rate, Unit};
 use ops::{
     access::{Token, token_reminder},
     accounts::Password,

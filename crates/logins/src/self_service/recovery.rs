@@ -10,7 +10,7 @@ use std::{
 };
 
 use auth::admission::{EntryPoint, Grant, Subject};
-use limits::{Bound, Limit, Rate, Unit};
+use base::limits::{Bound, Limit, Rate, Unit};
 use ops::{
     access::Token,
     accounts::Password,

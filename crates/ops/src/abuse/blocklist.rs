@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use antispam::{Antispam, BlockRule, Removed};
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, jid::registrable_domain};
 
 use crate::{operation::prelude::*, properties::change_list};

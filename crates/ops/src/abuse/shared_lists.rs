@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Jid, Stanza, ns};
 use storage::SharedListState;
 

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use auth::admission::{AllowedNetworks, EntryPoint};
-use setting::{Check, Choice, Properties, StaticText, Value};
+use base::settings::{Check, Choice, Properties, StaticText, Value};
 use transport::Network;
 
 use crate::Actor;

@@ -13,7 +13,7 @@ impl Token {
     /// Generates a random token.
     #[must_use]
     pub fn generate() -> Self {
-        Self(secure_random::bytes())
+        Self(base::random::bytes())
     }
 
     /// Parses a token from a cookie or header; none if the text is not a token.

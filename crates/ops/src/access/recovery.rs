@@ -25,9 +25,7 @@ pub fn hash(code: &str) -> [u8; 32] {
 
 /// Creates a random code of 80 bits in groups of four letters and digits.
 pub(crate) fn code() -> String {
-    let text = BASE32_NOPAD
-        .encode(&secure_random::bytes::<CODE_BYTES>())
-        .to_lowercase();
+    let text = BASE32_NOPAD.encode(&base::random::bytes::<CODE_BYTES>()).to_lowercase();
     let groups = text.as_bytes().chunks(4).map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join("-")
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use base::jobs::Outcome;
 use futures_util::{StreamExt, stream};
-use jobs::Outcome;
 
 use super::{APPROVAL_DAYS, Registration};
 use crate::{Role, access::ListAdministrators, operation::prelude::*};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use jobs::{Done, HOUR, Job};
+use base::jobs::{Done, HOUR, Job};
 use storage::{OutageCause, Slowness, Storage};
 use text::StaticText;
 

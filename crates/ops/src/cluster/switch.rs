@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{NodeState, RefusedServer};
 use crate::{Success, operation::prelude::*, properties::SetProperty};
-use setting::Value;
+use base::settings::Value;
 
 /// Name of the property that enables clustering.
 pub const CLUSTER_ENABLED: &str = "cluster.enabled";

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::jobs::Outcome;
+use base::jobs::Outcome;
 use protocol::{Jid, Stanza};
 use storage::{ArchiveFilter, ComplianceCopy, Host, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
 

@@ -129,7 +129,7 @@ impl Operation for AddComponent {
             return Err(OpsError::HostExists(domain));
         }
         crate::rooms::require_no_service(cx, &domain).await?;
-        let secret = HEXLOWER.encode(&secure_random::bytes::<20>());
+        let secret = HEXLOWER.encode(&base::random::bytes::<20>());
         let replace = |secrets: &mut Vec<String>| {
             secrets.retain(|entry| !is_of(entry, &domain));
             secrets.push(format!("{domain}={secret}"));

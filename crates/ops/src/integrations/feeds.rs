@@ -2,10 +2,10 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use base::limits::Permit;
 use events::{Event, Filter};
 use futures_util::{StreamExt, stream};
 use integrations::Subscription;
-use limits::Permit;
 use serde_json::Value;
 use storage::{Integration, IntegrationKind};
 use tokio::time::Instant;

@@ -251,7 +251,7 @@ impl Operation for PostToRoom {
         }
         let message = Stanza::message(MessageType::Groupchat)
             .to(room)
-            .id(&secure_random::hex_id());
+            .id(&base::random::hex_id());
         let message = message.child(&Element::new("body", ns::CLIENT).text(&self.text));
         // The host has no account, so nothing is stored for it.
         let sender = Account::anonymous(host.domain.parse().map_err(|_| unknown())?);

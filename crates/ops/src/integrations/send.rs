@@ -110,7 +110,7 @@ impl Operation for SendMessage {
             return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));
         }
         let Some(key) = key else {
-            let id = secure_random::hex_id();
+            let id = base::random::hex_id();
             return send(router, &account, message.id(&id))
                 .await
                 .map(|()| SentMessage { id, is_repeated: false });
@@ -124,7 +124,7 @@ impl Operation for SendMessage {
         let first = SendAttempt {
             key_hash: Sha256::digest(format!("{from} {key}")).to_vec(),
             request_hash: Sha256::digest(message.to_xml()).to_vec(),
-            message_id: secure_random::hex_id(),
+            message_id: base::random::hex_id(),
             claimed_at: cx.now(),
             is_sent: false,
         };
@@ -267,7 +267,7 @@ fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> 
 
 fn parse_elements(xml: &str) -> Result<Children, OpsError> {
     // The last element shows that the text has not closed the message itself.
-    let end = secure_random::hex_id();
+    let end = base::random::hex_id();
     let parsed = Stanza::parse(format!("<message>{xml}<end{end}/></message>").as_bytes()).ok();
     let mut children = parsed.map(|message| message.children).unwrap_or_default();
     match children.pop() {

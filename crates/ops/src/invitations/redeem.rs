@@ -7,12 +7,12 @@ use auth::{
     Applicant, Authenticator, InvitationToken, RegistrationError,
     admission::{EntryPoint, Subject},
 };
+use base::settings::Properties;
 use protocol::{
     Element, Jid, ns,
     stream::tree,
     xep::pre_auth::{register_uri, roster_uri},
 };
-use setting::Properties;
 use storage::{AccountId, Invitation, InvitationPurpose, Storage};
 use text::{Translatable, text};
 use transport::PublicUrl;

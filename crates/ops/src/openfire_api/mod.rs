@@ -12,8 +12,8 @@ mod rooms;
 use std::net::IpAddr;
 
 use auth::admission::{Denial, EntryPoint};
+use base::settings::{Check, Choice, Properties};
 use protocol::jid::escaping;
-use setting::{Check, Choice, Properties};
 use transport::Network;
 
 use crate::{accounts::Password, operation::prelude::*};

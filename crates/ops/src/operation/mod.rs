@@ -30,9 +30,9 @@ use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 pub mod prelude {
     pub use std::sync::Arc;
 
+    pub use base::jobs::{Done, HOUR, Job, MINUTE};
     pub use clap::{Args, ValueEnum};
     pub use jiff::Timestamp;
-    pub use jobs::{Done, HOUR, Job, MINUTE};
     pub use serde::{Deserialize, Serialize};
     pub use text::{StaticText, Text, Translatable, counted, text};
     pub use utoipa::ToSchema;

@@ -10,7 +10,7 @@ use super::{
     write::{plain, write},
 };
 use crate::{cluster, operation::prelude::*};
-use setting::Value;
+use base::settings::Value;
 
 /// Upper limit for properties in one request.
 const SET_MAX: usize = 64;

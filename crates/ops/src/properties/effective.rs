@@ -7,7 +7,7 @@ use text::{Text, text};
 
 use super::{Properties, secrets::DecryptedValue};
 use crate::OpsError;
-use setting::{Definition, Value, Values};
+use base::settings::{Definition, Value, Values};
 
 /// Source of an effective value.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -25,9 +25,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
 use sealing::Sealing;
-use setting::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use sources::redact_urls;
 use storage::{Audit, Scope, Storage};
 

@@ -5,7 +5,7 @@ use storage::{Audit, NewValue, Scope};
 
 use super::{Properties, Property};
 use crate::{cluster, operation::prelude::*};
-use setting::{Definition, Value, is_secret_name};
+use base::settings::{Definition, Value, is_secret_name};
 
 /// Encrypt the value of a property: from then on it is a secret and is never shown.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]

@@ -1,6 +1,6 @@
 //! The one path by which operations change the value of a property.
 
-use setting::Definition;
+use base::settings::Definition;
 use sources::redact_urls;
 use storage::{Audit, NewValue, Scope};
 

@@ -1,6 +1,6 @@
 //! State of the database, as this server sees it.
 
-use setting::Properties;
+use base::settings::Properties;
 use storage::Health;
 
 use crate::operation::prelude::*;

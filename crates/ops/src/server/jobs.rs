@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use jobs::{Job, Report};
+use base::jobs::{Job, Report};
 
 use crate::{
     Services, accounts, audit, invitations,

@@ -1,6 +1,6 @@
 //! Server logs: the latest lines of each node, and temporary log levels.
 
-pub use logs::{
+pub use base::logging::{
     LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, SWITCHED_LEVELS_MAX,
     SwitchedLevel, is_log_target,
 };

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use base::{jobs::Outcome, settings::Properties};
 use futures_util::{StreamExt as _, stream};
-use jobs::Outcome;
-use setting::Properties;
 use storage::{Host, StorageError, StoredSelfTest};
 
 use crate::{operation::prelude::*, server::Finding};

@@ -1,6 +1,6 @@
 //! Chat messages and mails about serious warnings, for administrators who do not look at the console.
 
-use jobs::Outcome;
+use base::jobs::Outcome;
 use tokio::sync::Mutex;
 
 use super::{ReadWarnings, warning_mails::WarningMails};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use setting::{Value, is_secret_name};
+use base::settings::{Value, is_secret_name};
 use sources::{KINDS, Kind, SourceConfig, SourceReport, redact_urls};
 use storage::Audit;
 

@@ -11,7 +11,7 @@ mod relink;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use setting::{Value, Values};
+use base::settings::{Value, Values};
 use sources::{Settings, SourceConfig, redact_urls};
 use storage::Audit;
 
@@ -85,7 +85,7 @@ impl Operation for ListSources {
         hosts.retain(|host, _| self.host.as_ref().is_none_or(|wanted| wanted == host));
         for (position, mut config) in hosts.into_values().flat_map(|configs| (1..).zip(configs)) {
             for (name, value) in &mut config.settings {
-                *value = match setting::is_secret_name(name) {
+                *value = match base::settings::is_secret_name(name) {
                     true => Audit::MASK.to_owned(),
                     false => redact_urls(value),
                 };
@@ -254,7 +254,7 @@ impl Source {
     #[must_use]
     pub fn fields(&self) -> Vec<Property> {
         let definitions = Kind::named(&self.kind).map(Kind::settings).unwrap_or_default();
-        let field = |definition: &setting::Definition| {
+        let field = |definition: &base::settings::Definition| {
             let set = self.settings.get(definition.name);
             Property::with_value(
                 definition,

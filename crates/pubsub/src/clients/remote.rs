@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::Jid;
 

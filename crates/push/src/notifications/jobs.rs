@@ -5,7 +5,7 @@ use std::{
     hash::Hash,
 };
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::xep::push_notifications::Summary;
 use router::Trace;

@@ -112,7 +112,7 @@ impl Notifier {
             Err(_) if is_refusal => "refused",
             Err(_) => "failed",
         };
-        monitoring::PUSH_NOTIFICATIONS.with(label).increment();
+        base::metrics::PUSH_NOTIFICATIONS.with(label).increment();
         let services = cx.storage().push_services();
         let stored = match &result {
             Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => {

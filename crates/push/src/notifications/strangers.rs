@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use router::Trust;
 use storage::{AccountId, PushService};
 use tokio::time::Instant;

@@ -209,7 +209,7 @@ impl Hibernator {
     }
 
     fn start_adopted(&self, router: &Arc<Router>, session: &Arc<Session>, sleeper: Sleeper) {
-        monitoring::SESSIONS_ADOPTED.increment();
+        base::metrics::SESSIONS_ADOPTED.increment();
         self.records.update_record(router, session);
         tokio::spawn(sleeper.run(VecDeque::new()));
     }

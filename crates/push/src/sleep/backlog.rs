@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use limits::{Bound, Budget, Limit, Permit, Unit};
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, ns};
 use router::{Delivery, is_transient};
 

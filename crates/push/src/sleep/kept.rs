@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use protocol::{Child, Element, IqType, Jid, Kind, MessageType, Stanza, ns, xep::stanza_id::StanzaId};
 use router::{Delivery, Router, Session, frame, must_see};
 use storage::{LogId, SleepChange, Sleeping};

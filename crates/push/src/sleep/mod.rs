@@ -37,8 +37,8 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use base::limits::Budget;
 use jiff::Timestamp;
-use limits::Budget;
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::{

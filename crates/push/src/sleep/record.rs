@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
+use base::limits::{Batcher, Batches, Bound, Limit, Permit, Unit};
 use jiff::Timestamp;
-use limits::{Batcher, Batches, Bound, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use router::{
     Account, ClientInfo, Core, Directory, Router, Session, SessionEntry, SessionSnapshot, SleepingStream, frame,

@@ -103,7 +103,7 @@ impl Sleeper {
         let now = SystemClock.now().min(router.storage().clock().content_time());
         let passed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
         session.inbox.set_asleep(true);
-        monitoring::SESSIONS_SLEEPING.increment();
+        base::metrics::SESSIONS_SLEEPING.increment();
         Self {
             router: router.clone(),
             session: session.clone(),
@@ -412,7 +412,7 @@ impl HibernatedSession for Sleeper {
 
 impl Drop for Sleeper {
     fn drop(&mut self) {
-        monitoring::SESSIONS_SLEEPING.decrement();
+        base::metrics::SESSIONS_SLEEPING.decrement();
         // Nothing can be written when the runtime has ended.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.keeper.finish();

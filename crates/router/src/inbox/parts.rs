@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use limits::Full;
+use base::limits::Full;
 use storage::LogId;
 
 use super::{DeferredQueue, Delivery, INBOX_BYTES_OWN, Inbox, State};

@@ -196,7 +196,7 @@ impl Replayer {
     }
 
     fn fetch_backlog(&self, router: &Arc<Router>, node: u64, session: &Arc<Session>, row: LogId) {
-        monitoring::CLUSTER_BACKLOGS_FETCHED.increment();
+        base::metrics::CLUSTER_BACKLOGS_FETCHED.increment();
         self.cluster_state.spawn({
             let router = router.clone();
             let session = session.clone();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rpc::RpcError;
+use base::rpc::RpcError;
 use serde::{Deserialize, Serialize};
 
 use super::frame::FlushLog;

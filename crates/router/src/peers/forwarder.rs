@@ -86,7 +86,7 @@ impl Forwarder {
         let is_sent = entry
             .is_some_and(|entry| self.send_to_node(&flow, None, None, entry.node, std::slice::from_ref(&entry), &[]));
         if !is_sent {
-            monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
+            base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
         }
     }
 

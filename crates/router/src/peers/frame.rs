@@ -3,9 +3,9 @@
 //! The receiving node parses addresses and stanzas again. So a malformed one is rejected, whatever version the sending
 //! node has.
 
+pub(crate) use base::rpc::{decode, encode};
 use bytes::Bytes;
 use protocol::{Jid, Stanza};
-pub(crate) use rpc::{decode, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{
@@ -154,7 +154,7 @@ pub(crate) struct Target<'a> {
     pub(crate) generation: u64,
 }
 
-rpc::requests! {
+base::rpc::requests! {
     "router.displace": Displace => DisplaceReply;
     "router.rows-in-flight": RowsInFlight => InFlightReply;
     "router.take-session": TakeSession => TransferReply;
@@ -257,7 +257,7 @@ pub fn bytes(stanza: &Stanza) -> Vec<u8> {
 pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
-            monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
+            base::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
             tracing::warn!(target: "router", server = storage::server_name(node), ?error, "could not parse a stanza from another node");
         })
         .ok()

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rpc::RpcError;
+use base::rpc::RpcError;
 use serde::{Deserialize, Serialize};
 use storage::LogId;
 

@@ -62,9 +62,9 @@ mod undelivered;
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::{Request, RpcError};
 use bytes::Bytes;
 use protocol::Jid;
-use rpc::{Request, RpcError};
 
 use crate::BoxFuture;
 
@@ -134,7 +134,7 @@ pub trait Peers: Send + Sync + 'static {
     /// [`crate::Router::on_undelivered`].
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes>;
 
-    /// The transport of [`rpc`]: sends an encoded request to nodes, and returns one result for each.
+    /// The transport of [`base::rpc`]: sends an encoded request to nodes, and returns one result for each.
     fn ask(
         &self,
         nodes: Vec<u64>,
@@ -154,11 +154,11 @@ impl dyn Peers {
         request: &R,
         timeout: Duration,
     ) -> BoxFuture<Responses<R::Response>> {
-        let asking = self.ask(nodes, rpc::encode_request(request), timeout);
+        let asking = self.ask(nodes, base::rpc::encode_request(request), timeout);
         Box::pin(async move {
             let responses = asking.await.into_iter();
             responses
-                .map(|(node, response)| (node, rpc::decode_response::<R>(node, response)))
+                .map(|(node, response)| (node, base::rpc::decode_response::<R>(node, response)))
                 .collect()
         })
     }

@@ -98,6 +98,6 @@ impl Forwarder {
             push: profile.push().iter().map(Arc::as_ref).cloned().collect(),
             registered_rooms: account.registered_rooms.list(),
         };
-        (rpc::to_vec(&reply).len() <= ANSWER_MAX_BYTES).then_some(reply)
+        (base::rpc::to_vec(&reply).len() <= ANSWER_MAX_BYTES).then_some(reply)
     }
 }

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::RpcError;
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use rpc::RpcError;
 use storage::LogId;
 use tokio::time::Instant;
 

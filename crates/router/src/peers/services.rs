@@ -2,8 +2,8 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use base::rpc::{Message, Request, RpcError};
 use bytes::Bytes;
-use rpc::{Message, Request, RpcError};
 
 use super::{
     Inbound,
@@ -94,7 +94,7 @@ impl Forwarder {
     /// [`Service::messages_undelivered`].
     #[must_use]
     pub fn send_to_service<M: Message>(&self, node: u64, message: &M) -> bool {
-        let message = rpc::to_vec(message);
+        let message = base::rpc::to_vec(message);
         let frame = frame::encode(&Frame::ServiceMessage {
             service: M::SERVICE,
             message: &message,

@@ -160,7 +160,7 @@ impl Transfers {
             state,
             rooms: session.entered_rooms(),
         };
-        if rpc::to_vec(&transferred).len() > ANSWER_MAX_BYTES {
+        if base::rpc::to_vec(&transferred).len() > ANSWER_MAX_BYTES {
             router.end(&session, undelivered).await;
             return None;
         }

@@ -1,6 +1,6 @@
 //! Steps that are not written yet, and the shares of senders.
 //!
-//! Each message passes here several times. `limits::Batcher` and `limits::KeyedRate` have one lock each, for which all
+//! Each message passes here several times. `base::limits::Batcher` and `base::limits::KeyedRate` have one lock each, for which all
 //! threads would wait. So there is a buffer for each bucket of conversations, and a share is one atomic number.
 
 use std::{
@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
+use base::limits::{Bound, Limit, Unit};
 use jiff::{SignedDuration, Timestamp};
-use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use storage::{TraceNote, TraceNoteKind};
 use tokio::sync::Notify;
@@ -135,7 +135,7 @@ impl Buffers {
             on_since: Mutex::new(now),
             buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
             half_full: Notify::new(),
-            seed: u32::from_le_bytes(secure_random::bytes()),
+            seed: u32::from_le_bytes(base::random::bytes()),
             share_bytes: AtomicUsize::new(share_bytes(settings)),
             used: (0..PARTS << SHARE_BITS).map(|_| AtomicUsize::new(0)).collect(),
             hour: AtomicI64::new(now.as_duration().as_hours()),

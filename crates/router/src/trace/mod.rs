@@ -19,8 +19,8 @@ mod writer;
 
 use std::sync::Arc;
 
+use base::settings::Properties;
 use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carbons};
-use setting::Properties;
 use storage::{LogId, Storage, trace_hash};
 
 use crate::{

@@ -89,7 +89,7 @@ pub struct FoundStep {
 #[derive(Serialize, Deserialize)]
 struct WriteSteps;
 
-rpc::requests! {
+base::rpc::requests! {
     "trace.write-steps": WriteSteps => Option<i64>;
 }
 

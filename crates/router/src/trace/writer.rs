@@ -176,7 +176,7 @@ impl Writer {
         }
         let run = self.run.get_or_insert_with(|| TraceNote {
             kind: TraceNoteKind::Run,
-            subject: i64::from_le_bytes(secure_random::bytes()),
+            subject: i64::from_le_bytes(base::random::bytes()),
             first_at: since,
             last_at: now,
         });

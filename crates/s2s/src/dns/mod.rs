@@ -171,7 +171,7 @@ fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
 
 /// A random number from 0 to `max`.
 fn random(max: u32) -> u32 {
-    let number = u64::from_be_bytes(secure_random::bytes()) % (u64::from(max) + 1);
+    let number = u64::from_be_bytes(base::random::bytes()) % (u64::from(max) + 1);
     u32::try_from(number).expect("the remainder is not greater than the maximum")
 }
 

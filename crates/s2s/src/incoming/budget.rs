@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use limits::{Bound, Budget, Full, KeyedRate, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, Full, KeyedRate, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::Trust;
 use tokio::time::Instant;

@@ -93,7 +93,7 @@ impl Negotiation {
 
     async fn close(mut self, error: &StreamError) {
         let condition = error.condition.as_str();
-        monitoring::S2S_NEGOTIATIONS_FAILED.with(condition).increment();
+        base::metrics::S2S_NEGOTIATIONS_FAILED.with(condition).increment();
         tracing::info!(
             target: "s2s", address = %self.address, remote = self.remote.as_deref(), condition,
             text = error.text.as_deref(), "a connection of another server was refused"

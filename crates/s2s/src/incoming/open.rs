@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
+use base::limits::{Budget, Rate};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use limits::{Budget, Rate};
 use protocol::{
     Condition, Element, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Malformed},
@@ -165,7 +165,7 @@ impl IncomingStream {
         self.acknowledge();
         if let Some(error) = &end {
             let condition = error.condition.as_str();
-            monitoring::S2S_STREAM_ERRORS.with(condition).increment();
+            base::metrics::S2S_STREAM_ERRORS.with(condition).increment();
             tracing::info!(
                 target: "s2s", condition, text = error.text.as_deref(), "a stream of another server was ended"
             );
@@ -256,7 +256,7 @@ impl IncomingStream {
         if let Some(sender) = &stanza.from {
             self.budget.set_sender(sender);
         }
-        monitoring::S2S_STANZAS_RECEIVED.increment();
+        base::metrics::S2S_STANZAS_RECEIVED.increment();
         if let Some(received) = &mut self.received {
             *received = received.wrapping_add(1);
         }
@@ -368,7 +368,7 @@ impl IncomingStream {
             let text = "your domain has too many connections to this server";
             return Err(StreamError::with_text(StreamCondition::ResourceConstraint, text));
         }
-        monitoring::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
+        base::metrics::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
         tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "another server has proved its domain");
         self.server.retry_everywhere(&remote);
         self.peer.add_domain(ProvedDomain { remote, local, proof });

@@ -8,8 +8,8 @@ mod outage;
 
 use std::{borrow::Borrow, collections::HashMap, mem, net::SocketAddr, sync::Arc, time::Duration};
 
+use base::limits::{Bound, Limit, Permit, Unit};
 use jiff::Timestamp;
-use limits::{Bound, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use stream::{QueueLimits, StanzaQueue};

@@ -44,7 +44,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         let (address, stream) = match outcome {
             Ok(connected) => connected,
             Err(failure) => {
-                monitoring::S2S_CONNECTIONS_FAILED.increment();
+                base::metrics::S2S_CONNECTIONS_FAILED.increment();
                 if !link.has_outage() {
                     tracing::info!(
                         target: "s2s", local = link.pair.local, remote = link.pair.remote, %failure,
@@ -57,7 +57,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                 }
             }
         };
-        monitoring::S2S_CONNECTIONS_OPENED.increment();
+        base::metrics::S2S_CONNECTIONS_OPENED.increment();
         tracing::info!(
             target: "s2s", local = link.pair.local, remote = link.pair.remote, %address,
             proof = stream.proof().as_str(), "connected to another server"

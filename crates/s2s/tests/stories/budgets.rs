@@ -152,7 +152,7 @@ async fn all_streams_of_a_domain_and_its_subdomains_are_slowed_down_together() {
                 .0,
         );
     }
-    server.change(|settings| settings.rate = limits::Rate::per_second(10_000, 0));
+    server.change(|settings| settings.rate = base::limits::Rate::per_second(10_000, 0));
     let (started_at, text) = (Instant::now(), "x".repeat(5_000));
     for (number, stream) in streams.iter_mut().enumerate() {
         let addresses = format!("from='a@n{number}.big.example' to='juliet@localhost'");
@@ -179,7 +179,7 @@ async fn a_trusted_domain_has_no_budget() {
     });
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     let (mut stream, _) = prove(&server, [127, 0, 1, 1], ROME).await;
-    server.change(|settings| settings.rate = limits::Rate::per_second(1, 0));
+    server.change(|settings| settings.rate = base::limits::Rate::per_second(1, 0));
     let message = "<message from='romeo@rome.example' to='juliet@localhost'><body>Hi</body></message>";
     for _ in 0..3 {
         stream.send(message).await;

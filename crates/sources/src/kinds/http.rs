@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use async_trait::async_trait;
+use base::settings::{Catalogue, Properties, Values};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use setting::{Catalogue, Properties, Values};
 use text::{StaticText, Text, text};
 
 use super::{Kind, Network, Opened, TEXT, required};

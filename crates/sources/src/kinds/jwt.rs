@@ -1,8 +1,8 @@
 //! Tokens of an issuer (JWT), which clients send as their password or by OAUTHBEARER.
 
 use async_trait::async_trait;
+use base::settings::{Catalogue, Check, Properties, Values};
 use jsonwebtoken::DecodingKey;
-use setting::{Catalogue, Check, Properties, Values};
 use text::{StaticText, Text, text};
 
 use super::{Kind, Network, Opened, TEXT, required};

@@ -9,8 +9,8 @@ mod sql;
 
 use std::time::Duration;
 
+use base::settings::{Catalogue, Check, Definition, Values};
 use http_client::TlsSource;
-use setting::{Catalogue, Check, Definition, Values};
 use text::{StaticText, Text, text};
 use url::Url;
 

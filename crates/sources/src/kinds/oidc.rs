@@ -1,10 +1,10 @@
 //! Single sign-on at an OpenID provider: the authorization code flow (OpenID Connect Core §3.1) with PKCE (RFC 7636).
 
 use async_trait::async_trait;
+use base::settings::{Catalogue, Properties, Values};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use hyper::StatusCode;
 use serde::Deserialize;
-use setting::{Catalogue, Properties, Values};
 use sha2::{Digest, Sha256};
 use storage::{HostId, Role};
 use text::{StaticText, Text, text};

@@ -1,8 +1,8 @@
 //! Accounts in the SQL database of another program. The queries are those of Openfire's JDBC providers.
 
 use async_trait::async_trait;
+use base::settings::{Catalogue, Check, Properties, Values};
 use futures_util::{StreamExt, stream};
-use setting::{Catalogue, Check, Properties, Values};
 use storage::{ForeignDatabase, ForeignRow};
 use text::{StaticText, Translatable, text};
 

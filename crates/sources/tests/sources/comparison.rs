@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use jobs::Runner;
+use base::jobs::Runner;
 use protocol::Jid;
 use sources::SourceConfig;
 use storage::{GroupConfig, SourceLink};

@@ -1,7 +1,7 @@
 //! Sources that are away or slow.
 
+use base::settings::{Value, Values};
 use futures_util::future::join_all;
-use setting::{Value, Values};
 
 use crate::world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, connection, expect, problems};
 

@@ -14,9 +14,9 @@ use auth::{
     Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperReply, Step, SystemRandom, TokenPepper,
     TokenRequest, TokenUse,
 };
+use base::settings::{Value, Values};
 use protocol::sasl::{hashed_token, scram};
 use sealing::{KeyFile, KeyPepper, Sealing};
-use setting::{Value, Values};
 use sources::{SourceConfig, SourceReport, Sources};
 use storage::{Account, Clock, HostId, Options, Storage, SystemClock};
 use testkit::server::Server;

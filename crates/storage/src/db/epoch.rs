@@ -183,7 +183,7 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Reco
 /// Advances all sequences in one round trip. Returns the new position of the first, which serves as the version floor
 /// because backups preserve it.
 async fn advance_sequences(connection: &mut Connection) -> Result<i64, StorageError> {
-    let gap = MIN_GAP + i64::from(u32::from_be_bytes(secure_random::bytes()));
+    let gap = MIN_GAP + i64::from(u32::from_be_bytes(base::random::bytes()));
     let is_mysql = matches!(connection, Connection::Mysql(_));
     let advance = if is_mysql { advance_mysql } else { advance_postgres };
 
@@ -223,7 +223,7 @@ fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
 /// Stanza IDs consist of the time and a node ID's low 12 bits, so those bits are what keeps them unique if the clock steps
 /// back. They advance by only a few hundred, in order not to wrap around to those of a running node.
 fn node_id_gap() -> i64 {
-    let [high, low] = secure_random::bytes().map(i64::from);
+    let [high, low] = base::random::bytes().map(i64::from);
     ((4 + high) << 12) + 100 + low
 }
 

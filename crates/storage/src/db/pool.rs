@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult};
-use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use sqlx::ConnectOptions as _;
 use sqlx::sqlite::SqliteConnectOptions;
 use tokio::runtime::Handle;
@@ -161,7 +161,7 @@ impl Pool {
     async fn get(&self) -> Result<Pooled, StorageError> {
         // The queue is FIFO, so a flood from one address would starve all others. The share is held only while
         // waiting: on an idle server, one address can still use every connection.
-        let _share = match limits::current_client() {
+        let _share = match base::limits::current_client() {
             Some(client) => Some(self.0.manager().client_shares.take(client, 1).await),
             None => None,
         };

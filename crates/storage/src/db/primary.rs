@@ -285,7 +285,7 @@ impl Primary {
         if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
             let (from, to) = (self.endpoints[before].address(), self.endpoints[found.index].address());
             warn!(from, to, "the primary of the database is now another host");
-            monitoring::DATABASE_FAILOVERS.increment();
+            base::metrics::DATABASE_FAILOVERS.increment();
             choice.promoted_at = (!found.is_galera).then(Instant::now);
             self.generation.send_modify(|generation| *generation += 1);
             self.health.record_recovery();

@@ -98,7 +98,7 @@ impl Events {
         let filters = self.subscribers.filters.load();
         let matching = filters.iter().filter(|filter| filter.matches(&subject));
         let content = matching.map(|filter| filter.with_texts).max()?.then(content).flatten();
-        monitoring::EVENTS.increment();
+        base::metrics::EVENTS.increment();
         let bytes = EventRecord::encode(id, &subject, data, content.as_ref());
         Some(NewEvent { id, bytes })
     }

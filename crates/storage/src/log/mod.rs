@@ -190,7 +190,7 @@ impl Log {
     /// If the database is away for so long that this is full too, the event is lost, and the log says so.
     pub fn publish(&self, event: Option<NewEvent>) {
         if let Some(Err(error)) = event.map(|event| self.handle.queue.publish(event, None)) {
-            monitoring::EVENTS_DROPPED.increment();
+            base::metrics::EVENTS_DROPPED.increment();
             tracing::error!(target: "events", %error, "could not store an event; it is lost");
         }
     }

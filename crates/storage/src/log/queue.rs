@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use limits::{Bound, Limit, Unit};
+use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -177,7 +177,7 @@ impl Queue {
                 return Err(StorageError::Closed);
             }
             if state.rows >= self.max_rows || state.bytes.saturating_add(bytes) > self.max_bytes {
-                monitoring::LOG_FULL.increment();
+                base::metrics::LOG_FULL.increment();
                 QUEUE.count_refusal();
                 return Err(StorageError::Full);
             }
@@ -236,7 +236,7 @@ impl Queue {
                 if notes.acknowledged.len() < room {
                     notes.acknowledged.push((owner, id));
                 } else {
-                    monitoring::LOG_ACKNOWLEDGEMENTS_DROPPED.increment();
+                    base::metrics::LOG_ACKNOWLEDGEMENTS_DROPPED.increment();
                 }
             }
         });

@@ -115,7 +115,7 @@ impl Writer {
         };
         let result = self.persist(&mut events).await;
         if let Err(error) = &result {
-            monitoring::EVENTS_DROPPED.add(events.published.events.len() as u64);
+            base::metrics::EVENTS_DROPPED.add(events.published.events.len() as u64);
             error!(target: "events", %error, "the database refused events; they are lost");
         }
         self.finish(events, &result);
@@ -144,12 +144,12 @@ impl Writer {
                 .await;
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
-                monitoring::LOG_COMMIT_TIME.record(started.elapsed());
+                base::metrics::LOG_COMMIT_TIME.record(started.elapsed());
                 return result;
             };
             if error.is_collision() && collisions < COLLISION_RETRIES {
                 collisions += 1;
-                monitoring::LOG_COLLISIONS.increment();
+                base::metrics::LOG_COLLISIONS.increment();
                 continue;
             }
             warn!(%error, "the database is unavailable; keeping messages in memory and retrying");
@@ -188,7 +188,7 @@ impl Writer {
             return;
         }
         let outcome = if result.is_ok() { "written" } else { "failed" };
-        monitoring::LOG_ROWS.with(outcome).add(appends.rows().len() as u64);
+        base::metrics::LOG_ROWS.with(outcome).add(appends.rows().len() as u64);
         self.queue.release(appends.rows().len(), appends.bytes());
     }
 }

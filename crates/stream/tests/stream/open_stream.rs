@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, sync::mpsc, task::Poll, time::Duration};
 
-use limits::Rate;
+use base::limits::Rate;
 use protocol::{ns, stream::Limits};
 use stream::{OpenStream, SocketConnection, StanzaQueue, StreamEvent, Timeouts, TimerEvent};
 use tokio::{

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
+use base::rpc::RpcError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
-use rpc::RpcError;
 use tokio::sync::{Notify, watch};
 
 /// Interval for checking whether a delayed decision may be made.

@@ -1,3 +1,4 @@
+use base::settings::{Kind, Value};
 use import::accounts::{ImportAccounts, OmittedData};
 use ops::{
     OpsError, Page,
@@ -8,7 +9,6 @@ use ops::{
     audit::ListAuditLog,
     groups::{AddMembers, CreateGroup, RemoveMember},
 };
-use setting::{Kind, Value};
 use storage::{
     AccountId, LogDirection, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubSubscription, RosterItem, StoredMessage,
     Subscription,

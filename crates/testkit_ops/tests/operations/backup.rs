@@ -41,7 +41,7 @@ impl ServerFiles for Key {
 struct World {
     fixture: Fixture,
     uploads: Uploads,
-    settings: setting::Live<BackupSettings>,
+    settings: base::settings::Live<BackupSettings>,
     data_dir: TempDir,
 }
 
@@ -50,7 +50,7 @@ async fn world() -> World {
     let uploads = Uploads::new(&fixture.storage);
     fixture.services.files = uploads.files.clone();
     fixture.services.subsystems.insert::<dyn ServerFiles>(Arc::new(Key));
-    let (settings, data_dir) = (setting::Live::default(), TempDir::new().unwrap());
+    let (settings, data_dir) = (base::settings::Live::default(), TempDir::new().unwrap());
     fixture.services.subsystems.insert(Arc::new(Keeper::new(KeeperParts {
         storage: fixture.storage.clone(),
         files: uploads.files.clone(),

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 use storage::SystemClock;
 use testkit_ops::definition;
 
+use base::settings::{Kind, Value};
 use ops::{
     OpsError, Services,
     cluster::{
@@ -16,7 +17,6 @@ use ops::{
     properties::{Pinned, Pins, SetProperty, ValueScope},
     sessions::{FilterSessions, SessionFilter, SessionPage, Silent},
 };
-use setting::{Kind, Value};
 use storage::{Audit, NewServer, NodeStatus, Options, Scope, ServerState, Storage};
 use testkit::databases::{self, TestDatabase};
 use text::{Text, text};

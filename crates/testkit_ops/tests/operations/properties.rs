@@ -1,5 +1,6 @@
 use testkit_ops::{definition, list_definition};
 
+use base::settings::{Kind, Value};
 use ops::{
     Actor, OpsError, Page, Role,
     properties::{
@@ -7,7 +8,6 @@ use ops::{
         UndoPropertyChange, UnsetProperty, ValueScope,
     },
 };
-use setting::{Kind, Value};
 use storage::{Audit, Scope};
 
 use crate::{Fixture, fixture, local};

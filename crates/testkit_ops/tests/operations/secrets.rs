@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use testkit_ops::MemoryKeyStore;
 
+use base::settings::{Check, Kind, Value};
 use ops::{
     OpsError, Page,
     audit::ListAuditLog,
@@ -12,7 +13,6 @@ use ops::{
     },
 };
 use sealing::{KeyStore, Sealing, SecretKey};
-use setting::{Check, Kind, Value};
 use storage::{Audit, NewServer, NodeStatus, Scope, ServerState};
 use text::StaticText;
 

@@ -1,10 +1,10 @@
 //! Sources of accounts: their order, and who may change them.
 
+use base::settings::{Catalogue, Value};
 use ops::{
     Actor, OpsError, Role,
     sources::{ListSources, RemoveSource, SetSource, SourceChange},
 };
-use setting::{Catalogue, Value};
 use sources::{AccountSource, Answer, Person, SourceError};
 
 use crate::{Fixture, fixture, local};

@@ -123,16 +123,16 @@ impl AcceptLoop {
     async fn on_error(&mut self, error: &io::Error) {
         match error.raw_os_error().map(Errno::from_raw) {
             Some(Errno::EMFILE | Errno::ENFILE) => {
-                monitoring::ACCEPT_ERRORS.with("descriptors").increment();
+                base::metrics::ACCEPT_ERRORS.with("descriptors").increment();
                 self.refuse_one();
                 self.back_off(error).await;
             }
             // The client has left or the network reported an error; the next connection may work.
             Some(Errno::ECONNABORTED | Errno::EINTR | Errno::EPROTO | Errno::EPERM) => {
-                monitoring::ACCEPT_ERRORS.with("gone").increment();
+                base::metrics::ACCEPT_ERRORS.with("gone").increment();
             }
             _ => {
-                monitoring::ACCEPT_ERRORS.with("other").increment();
+                base::metrics::ACCEPT_ERRORS.with("other").increment();
                 self.back_off(error).await;
             }
         }

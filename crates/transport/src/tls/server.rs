@@ -156,8 +156,8 @@ pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
 
 fn counted(outcome: Result<(Io, TlsInfo), TlsError>) -> Result<(Io, TlsInfo), TlsError> {
     match &outcome {
-        Ok((_, info)) => monitoring::TLS_HANDSHAKES.with(info.version.name()).increment(),
-        Err(error) => monitoring::TLS_HANDSHAKES_FAILED.with(error.label()).increment(),
+        Ok((_, info)) => base::metrics::TLS_HANDSHAKES.with(info.version.name()).increment(),
+        Err(error) => base::metrics::TLS_HANDSHAKES_FAILED.with(error.label()).increment(),
     }
     outcome
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use base::settings::Properties;
 use protocol::xep::bosh::{Request, VERSION};
-use setting::Properties;
 
 /// Settings of BOSH sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]

@@ -260,7 +260,7 @@ impl Bosh {
             login: login.clone(),
         };
         self.lock().insert(sid.clone(), open);
-        monitoring::BOSH_SESSIONS.increment();
+        base::metrics::BOSH_SESSIONS.increment();
         let listed = Listed {
             bosh: Arc::clone(self),
             sid: sid.clone(),
@@ -280,7 +280,7 @@ impl Bosh {
 impl Drop for Listed {
     fn drop(&mut self) {
         self.bosh.lock().remove(&self.sid);
-        monitoring::BOSH_SESSIONS.decrement();
+        base::metrics::BOSH_SESSIONS.decrement();
     }
 }
 

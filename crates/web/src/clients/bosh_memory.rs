@@ -9,8 +9,8 @@ use std::{
 };
 
 use axum::body::{Body, Bytes, HttpBody};
+use base::limits::{Bound, Budget, Limit, Unit};
 use futures_util::StreamExt;
-use limits::{Bound, Budget, Limit, Unit};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::client_network;

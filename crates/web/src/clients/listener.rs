@@ -172,7 +172,7 @@ impl Server {
                 request.extensions_mut().insert(ConnectInfo(peer));
                 request.extensions_mut().insert(ConnectInfo(client.address.ip()));
                 let network = transport::client_network(client.address.ip());
-                limits::with_client(network, router.call(request.map(JoinedBody::new)))
+                base::limits::with_client(network, router.call(request.map(JoinedBody::new)))
             });
             async move {
                 let response = match response {

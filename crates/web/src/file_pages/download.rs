@@ -14,9 +14,9 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
+use base::limits::Permit;
 use files::StoredFile;
 use futures_util::StreamExt;
-use limits::Permit;
 use tokio::time::timeout;
 use transport::client_network;
 

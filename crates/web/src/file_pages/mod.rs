@@ -29,8 +29,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use files::{Files, UploadError, UploadRequest};
-use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use tokio_util::task::TaskTracker;
 
 /// State shared by the handlers.

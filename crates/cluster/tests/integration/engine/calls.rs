@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use base::rpc::{Request, RpcError};
 use bytes::Bytes;
 use cluster::{NodeId, Targets};
-use rpc::{Request, RpcError};
 use serde::{Deserialize, Serialize};
 use text::Text;
 

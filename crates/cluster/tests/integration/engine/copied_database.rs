@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use base::rpc::{Request, RpcError};
 use cluster::{MemberStatus, Targets};
-use rpc::{Request, RpcError};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::nodes::{World, until};

@@ -33,7 +33,7 @@ pub(crate) struct World {
 /// A node with a cache of each kind.
 pub(crate) struct Node {
     pub(crate) caches: ClusteredCache,
-    pub(crate) rpc: rpc::Handlers,
+    pub(crate) rpc: base::rpc::Handlers,
     /// Cache whose entries are owned by nodes.
     pub(crate) own: Entries<String, u32>,
     /// Cache with shared entries, ten at most.
@@ -98,7 +98,7 @@ impl World {
             own: caches.entries(definition(1, "own", TableKind::Directory, None)),
             shared: caches.entries(definition(2, "shared", TableKind::Shared, Some(MOST_SHARED))),
             tickets: caches.claims(Table::new(4, "tickets", TableKind::Claims)),
-            rpc: rpc::Handlers::default(),
+            rpc: base::rpc::Handlers::default(),
             caches,
             fenced: Arc::default(),
             cluster: None,

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::rpc::RpcError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::StanzaError;
 use router::{Context, Flow, Service, async_trait};
-use rpc::RpcError;
 use serde::{Deserialize, Serialize};
 use testkit::test_cluster::ClusterHarness;
 
@@ -15,21 +15,21 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Serialize)]
 struct Note(&'static str);
 
-impl rpc::Message for Note {
+impl base::rpc::Message for Note {
     const SERVICE: &'static str = "notes";
 }
 
 #[derive(Serialize)]
 struct Stray;
 
-impl rpc::Message for Stray {
+impl base::rpc::Message for Stray {
     const SERVICE: &'static str = "unknown";
 }
 
 #[derive(Serialize, Deserialize)]
 struct Question(String);
 
-impl rpc::Request for Question {
+impl base::rpc::Request for Question {
     const NAME: &'static str = "test.question";
     type Response = String;
 }
@@ -75,7 +75,7 @@ impl Service for Notes {
 }
 
 fn text(message: &[u8]) -> String {
-    rpc::decode(0, message).expect("a note")
+    base::rpc::decode(0, message).expect("a note")
 }
 
 #[tokio::test]

@@ -107,7 +107,7 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
         || positive(expires).is_some_and(|time| time / 10_000_000 - SECS_UNTIL_1970 <= now.as_second())
         || lock.eq_ignore_ascii_case("true")
         || locked_since == LOCKED_FOR_EVER
-        || positive(last_day).is_some_and(|day| day <= now.as_second() / setting::DAY)
+        || positive(last_day).is_some_and(|day| day <= now.as_second() / base::settings::DAY)
 }
 
 /// DN in a form for comparisons. Servers differ in the case of letters, in spaces, and in escapes (RFC 4514 §2.4).

@@ -7,8 +7,8 @@ mod groups;
 mod listing;
 
 use async_trait::async_trait;
+use base::settings::{Catalogue, Check, Properties, Values};
 use ldap3::{SearchEntry, ldap_escape, parse_filter};
-use setting::{Catalogue, Check, Properties, Values};
 use text::{StaticText, text};
 use url::Url;
 

@@ -1,0 +1,241 @@
+//! The runner of all jobs.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::StreamExt;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use text::{StaticText, Text};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::jobs::{Job, Outcome};
+
+/// Shortest time between two runs for events. Strangers can cause many events.
+const EVENT_PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs jobs, and keeps their last results. Clones share them.
+#[derive(Clone, Default)]
+pub struct Runner {
+    reports: Arc<Mutex<Vec<Report>>>,
+}
+
+/// A job on this server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    /// Its name.
+    pub name: StaticText,
+    /// Usual time between two runs.
+    pub period: Duration,
+    /// Whether each server of a cluster runs it, and not only the senior one.
+    pub is_on_every_server: bool,
+    /// `None` if it has not run here since the start.
+    pub last: Option<LastRun>,
+}
+
+/// The last run of a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastRun {
+    /// Its end.
+    pub at: Timestamp,
+    /// Its summary, if it had one; or the reason why it has failed.
+    pub result: Result<Option<Text>, Text>,
+}
+
+impl Runner {
+    /// Starts a task for each job. It ends with `stop`. `is_senior` tells whether this server runs the jobs that one
+    /// server runs for all.
+    pub fn start(
+        &self,
+        jobs: Vec<Job>,
+        is_senior: impl Fn() -> bool + Clone + Send + 'static,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) {
+        let mut reports = self.reports.lock();
+        for job in jobs {
+            let Job {
+                name,
+                period,
+                is_on_every_server,
+                ..
+            } = job;
+            tasks.spawn(self.clone().repeat(reports.len(), job, is_senior.clone(), stop.clone()));
+            reports.push(Report {
+                name,
+                period,
+                is_on_every_server,
+                last: None,
+            });
+        }
+    }
+
+    /// All jobs, in the order in which they were started.
+    #[must_use]
+    pub fn reports(&self) -> Vec<Report> {
+        self.reports.lock().clone()
+    }
+
+    async fn repeat(self, index: usize, mut job: Job, is_senior: impl Fn() -> bool, stop: CancellationToken) {
+        let (mut delay, mut soonest) = (job.first_delay, Instant::now());
+        loop {
+            let event = async {
+                sleep_until(soonest).await;
+                job.events.next().await
+            };
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                () = sleep(delay) => {}
+                Some(()) = event => {}
+            }
+            delay = job.period;
+            if job.is_on_every_server || is_senior() {
+                let run = job.run_once();
+                let outcome = match job.is_cancellable {
+                    true => stop.run_until_cancelled(run).await,
+                    false => Some(run.await),
+                };
+                let Some(outcome) = outcome else { return };
+                delay = outcome
+                    .as_ref()
+                    .map_or(job.retry_delay, |done| done.next.unwrap_or(job.period));
+                self.record(index, outcome);
+            }
+            soonest = Instant::now() + EVENT_PAUSE;
+        }
+    }
+
+    /// Keeps a result, and logs it. A failure is logged only once, until the result changes.
+    fn record(&self, index: usize, outcome: Outcome) {
+        let mut reports = self.reports.lock();
+        let Report { name, last, .. } = &mut reports[index];
+        let has_failed = last.as_ref().is_some_and(|last| last.result.is_err());
+        let result = match outcome {
+            Ok(done) if done.is_skipped && !has_failed => return,
+            Ok(done) => Ok(done.summary),
+            Err(error) => Err(Text::untranslated(error.to_string())),
+        };
+        let is_new = last.as_ref().is_none_or(|last| last.result != result);
+        match &result {
+            Ok(Some(summary)) => tracing::info!(job = name.0, "{summary}"),
+            Err(error) if is_new => tracing::warn!(job = name.0, %error, "a job has failed; it is tried again"),
+            Ok(None) | Err(_) => {}
+        }
+        *last = Some(LastRun {
+            at: Timestamp::now(),
+            result,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        collections::VecDeque,
+        sync::atomic::{AtomicBool, Ordering},
+    };
+
+    use futures_util::stream;
+
+    use super::*;
+    use crate::jobs::{Done, HOUR, MINUTE};
+
+    /// A runner with one job, which has given outcomes, and takes a second for each.
+    #[derive(Clone, Default)]
+    struct Fixture {
+        runner: Runner,
+        outcomes: Arc<Mutex<VecDeque<Outcome>>>,
+        ends: Arc<Mutex<Vec<Instant>>>,
+        is_junior: Arc<AtomicBool>,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    }
+
+    impl Fixture {
+        fn start(outcomes: Vec<Outcome>, adjust: impl FnOnce(Job) -> Job) -> Self {
+            let fixture = Self {
+                outcomes: Arc::new(Mutex::new(outcomes.into())),
+                ..Self::default()
+            };
+            let job = Job::new(StaticText(""), HOUR, fixture.clone(), |fixture| async move {
+                sleep(Duration::from_secs(1)).await;
+                fixture.ends.lock().push(Instant::now());
+                fixture
+                    .outcomes
+                    .lock()
+                    .pop_front()
+                    .unwrap_or_else(|| Ok(Done::skipped()))
+            });
+            let is_junior = Arc::clone(&fixture.is_junior);
+            let is_senior = move || !is_junior.load(Ordering::Relaxed);
+            fixture
+                .runner
+                .start(vec![adjust(job)], is_senior, &fixture.tasks, &fixture.stop);
+            fixture
+        }
+
+        /// Lets time pass. Returns the seconds after which runs have ended.
+        async fn runs_within(&self, time: Duration) -> Vec<u64> {
+            let began = Instant::now();
+            sleep(time).await;
+            self.ends.lock().drain(..).map(|end| (end - began).as_secs()).collect()
+        }
+
+        fn result(&self) -> Option<Result<Option<Text>, Text>> {
+            self.runner.reports().remove(0).last.map(|last| last.result)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_outcome_decides_when_a_job_runs_again_and_the_last_real_one_is_kept() {
+        let outcomes = vec![
+            Ok(Done::quietly()),
+            Ok(Done::deleted(2).again_in(Duration::ZERO)),
+            Err("no space".into()),
+            Ok(Done::deleted(3).again_in(MINUTE)),
+        ];
+        let fixture = Fixture::start(outcomes, |job| job.retrying_after(MINUTE));
+        assert_eq!(fixture.result(), None);
+        assert_eq!(fixture.runs_within(2 * HOUR).await, [1, 3602, 3603, 3664, 3725]);
+        assert_eq!(fixture.result(), Some(Ok(Done::deleted(3).summary)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_is_shown_until_the_job_works_or_has_nothing_to_do() {
+        let fixture = Fixture::start(vec![Err("no space".into())], |job| job);
+        fixture.runs_within(MINUTE).await;
+        assert_eq!(fixture.result(), Some(Err(Text::untranslated("no space"))));
+        fixture.runs_within(HOUR).await;
+        assert_eq!(fixture.result(), Some(Ok(None)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_senior_server_runs_a_job_unless_it_is_for_every_server() {
+        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::on_every_server, 1)] {
+            let fixture = Fixture::start(Vec::new(), adjust);
+            fixture.is_junior.store(true, Ordering::Relaxed);
+            assert_eq!(fixture.runs_within(MINUTE).await.len(), expected);
+            fixture.is_junior.store(false, Ordering::Relaxed);
+            assert_eq!(fixture.runs_within(HOUR).await.len(), 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn events_wake_a_job_with_a_pause_between_the_runs() {
+        let fixture = Fixture::start(Vec::new(), |job| job.not_at_start().woken_by(stream::iter([(); 3])));
+        assert_eq!(fixture.runs_within(HOUR).await, [1, 2, 4]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_cancels_a_run_unless_the_job_must_end_it() {
+        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::never_cancelled, 1)] {
+            let fixture = Fixture::start(Vec::new(), adjust);
+            sleep(Duration::from_millis(100)).await;
+            fixture.stop.cancel();
+            fixture.tasks.close();
+            fixture.tasks.wait().await;
+            assert_eq!(fixture.ends.lock().len(), expected);
+        }
+    }
+}

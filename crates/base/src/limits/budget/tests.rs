@@ -1,0 +1,143 @@
+#![allow(clippy::unwrap_used)]
+
+use futures_util::{FutureExt, future::BoxFuture};
+use proptest::prelude::*;
+
+use super::*;
+use crate::limits::limit::FOR_TESTS;
+
+type Request = BoxFuture<'static, Permit<char>>;
+
+fn budget(total: usize, share: usize) -> Budget<char> {
+    Budget::new(&FOR_TESTS, total, share)
+}
+
+fn request(budget: &Budget<char>, key: char, amount: usize) -> Request {
+    let budget = budget.clone();
+    async move { budget.take(key, amount).await }.boxed()
+}
+
+/// Begins a request that has to wait.
+fn waiting(budget: &Budget<char>, key: char, amount: usize) -> Request {
+    let mut request = request(budget, key, amount);
+    assert!(poll(&mut request).is_none(), "{key} does not wait");
+    request
+}
+
+fn poll(request: &mut Request) -> Option<Permit<char>> {
+    request.now_or_never()
+}
+
+fn is_unused(budget: &Budget<char>) -> bool {
+    let state = budget.0.state.lock();
+    state.used == 0 && state.waiting == 0 && state.keys.is_empty()
+}
+
+#[test]
+fn a_key_with_its_share_is_refused_and_others_are_not() {
+    let budget = budget(10, 6);
+    let own = budget.try_take('a', 6).unwrap();
+    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share);
+    assert_eq!(budget.try_take('b', 5).unwrap_err(), Full::Total);
+    let mut other = budget.try_take('b', 4).unwrap();
+    assert_eq!(other.try_grow(1), Err(Full::Total));
+    drop(own);
+    assert_eq!((other.try_grow(2), budget.used_by(&'b')), (Ok(()), 6));
+    other.set(1);
+    assert_eq!(budget.used(), 1);
+    drop(other);
+    assert!(is_unused(&budget));
+}
+
+#[test]
+fn a_key_that_waits_for_its_share_delays_no_other() {
+    let budget = budget(3, 1);
+    let own = budget.try_take('a', 1).unwrap();
+    let mut second = waiting(&budget, 'a', 1);
+    let _other = budget.try_take('b', 1).unwrap();
+    drop(own);
+    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share, "it is not overtaken");
+    assert!(poll(&mut second).is_some());
+}
+
+#[test]
+fn keys_take_turns() {
+    let budget = budget(1, 1);
+    let mut held = budget.try_take('x', 1).unwrap();
+    let mut requests: Vec<_> = "aaabbc".chars().map(|key| waiting(&budget, key, 1)).collect();
+    let mut order = String::new();
+    while !requests.is_empty() {
+        drop(held);
+        let mut served = Vec::new();
+        requests.retain_mut(|request| poll(request).map(|permit| served.push(permit)).is_none());
+        held = served.pop().unwrap();
+        order.push(*held.key());
+    }
+    assert_eq!(order, "abcaba");
+}
+
+#[test]
+fn a_large_request_is_not_overtaken_by_small_ones_and_gets_at_most_all() {
+    let budget = budget(10, 10);
+    let small = budget.try_take('a', 1).unwrap();
+    let mut large = waiting(&budget, 'b', 99);
+    assert_eq!(budget.try_take('c', 1).unwrap_err(), Full::Total);
+    drop(small);
+    assert_eq!(poll(&mut large).unwrap().amount(), 10);
+}
+
+#[test]
+fn a_forced_amount_and_a_smaller_size_leave_less_for_others() {
+    let budget = budget(2, 2);
+    let forced = budget.force('a', 5);
+    let mut request = waiting(&budget, 'a', 1);
+    budget.resize(6, 6);
+    let _permit = poll(&mut request).unwrap();
+    budget.resize(1, 1);
+    drop(forced);
+    assert_eq!(budget.try_take('b', 1).unwrap_err(), Full::Total);
+    budget.resize(UNLIMITED, 0);
+    drop(waiting(&budget, 'b', 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_release_is_missed() {
+    let budget = budget(3, 2);
+    let tasks = ('a'..='d').cycle().take(16).map(|key| {
+        let budget = budget.clone();
+        tokio::spawn(async move {
+            for round in 0..500 {
+                let _permit = budget.take(key, 1 + round % 2).await;
+                assert!(budget.used() <= 3 && budget.used_by(&key) <= 2);
+                tokio::task::yield_now().await;
+            }
+        })
+    });
+    futures_util::future::try_join_all(tasks).await.unwrap();
+    assert!(is_unused(&budget));
+}
+
+proptest! {
+    /// Each step begins a request, cancels one, or drops a permit.
+    #[test]
+    fn bounds_hold_and_cancelled_requests_leave_nothing(
+        steps in proptest::collection::vec((0..4, proptest::char::range('a', 'c'), 0_usize..8), 0..60),
+    ) {
+        let (budget, mut requests, mut permits) = (budget(8, 5), Vec::new(), Vec::new());
+        for (step, key, number) in steps {
+            match step {
+                0 if number < requests.len() => drop(requests.remove(number)),
+                1 if number < permits.len() => drop(permits.remove(number)),
+                _ => requests.push(request(&budget, key, number)),
+            }
+            requests.retain_mut(|request| poll(request).map(|permit| permits.push(permit)).is_none());
+            prop_assert_eq!(budget.used(), permits.iter().map(Permit::amount).sum::<usize>());
+            prop_assert!(budget.used() <= 8 && budget.used_by(&key) <= 5);
+        }
+        drop(permits);
+        for _ in 0..=requests.len() {
+            requests.retain_mut(|request| poll(request).is_none());
+        }
+        prop_assert!(requests.is_empty() && is_unused(&budget));
+    }
+}

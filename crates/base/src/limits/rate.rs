@@ -1,0 +1,246 @@
+//! Token bucket: a steady rate, plus a burst after a quiet time.
+
+use std::time::{Duration, Instant};
+
+/// Longest delay. Also limits the effect of a clock that jumps backwards.
+pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
+
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
+
+/// Rate and burst size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rate {
+    /// Units added in each period. 0 means no limit.
+    pub amount: u32,
+    /// Length of the period in seconds.
+    pub period_secs: u32,
+    /// Capacity of the full bucket.
+    pub burst: u32,
+}
+
+impl Rate {
+    /// No limit.
+    pub const UNLIMITED: Self = Self::per_second(0, 0);
+
+    /// So many units each second.
+    #[must_use]
+    pub const fn per_second(amount: u32, burst: u32) -> Self {
+        Self::per(amount, 1, burst)
+    }
+
+    /// So many units in each period.
+    #[must_use]
+    pub const fn per(amount: u32, period_secs: u32, burst: u32) -> Self {
+        Self {
+            amount,
+            period_secs,
+            burst,
+        }
+    }
+
+    fn time_for(self, amount: usize) -> Duration {
+        let nanos = amount as u128 * u128::from(self.period_secs) * NANOS_PER_SECOND / u128::from(self.amount.max(1));
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    fn burst_time(self) -> Duration {
+        self.time_for(self.burst as usize)
+    }
+}
+
+/// State of one token bucket. Small, because every connection has one.
+#[derive(Debug, Clone, Copy)]
+pub struct RateLimit {
+    pub(super) rate: Rate,
+    /// Time at which the bucket is full again; `None` if nothing was ever taken.
+    pub(super) full_at: Option<Instant>,
+}
+
+impl RateLimit {
+    /// Creates a full bucket.
+    pub fn new(rate: Rate) -> Self {
+        Self { rate, full_at: None }
+    }
+
+    /// Changes the rate and keeps the debt.
+    pub fn set_rate(&mut self, rate: Rate) {
+        self.rate = rate;
+    }
+
+    /// Takes over the debt of `other` if it is greater.
+    pub fn merge(&mut self, other: Self) {
+        self.full_at = self.full_at.max(other.full_at);
+    }
+
+    /// Takes `amount`, even if the bucket has less, and returns the delay before taking again. Use it to slow a reader
+    /// down: bytes that are not read yet stay with the sender, by TCP's flow control.
+    pub fn spend(&mut self, now: Instant, amount: usize) -> Duration {
+        if self.rate.amount == 0 {
+            return Duration::ZERO;
+        }
+        let burst = self.rate.burst_time();
+        let debt = self.debt(now).saturating_add(self.rate.time_for(amount));
+        let debt = debt.min(burst.saturating_add(LONGEST_WAIT));
+        self.full_at = now.checked_add(debt);
+        debt.saturating_sub(burst)
+    }
+
+    /// Takes `amount` if the bucket has it. A full bucket gives any amount, so that nothing is too large for ever.
+    ///
+    /// # Errors
+    /// The time until the amount is free. Nothing is taken.
+    pub fn try_spend(&mut self, now: Instant, amount: usize) -> Result<(), Duration> {
+        if self.rate.amount == 0 {
+            return Ok(());
+        }
+        let before = self.debt(now);
+        let debt = before.saturating_add(self.rate.time_for(amount));
+        let missing = debt.saturating_sub(self.rate.burst_time()).min(before);
+        if !missing.is_zero() {
+            return Err(missing);
+        }
+        self.full_at = now.checked_add(debt);
+        Ok(())
+    }
+
+    /// Delay before something may pass, without taking anything.
+    pub fn wait(&self, now: Instant) -> Duration {
+        let mut probe = *self;
+        probe.spend(now, 0)
+    }
+
+    /// Whether nothing is owed any more, so that the state need not be kept.
+    pub fn is_full(&self, now: Instant) -> bool {
+        self.full_at.is_none_or(|at| at <= now)
+    }
+
+    fn debt(&self, now: Instant) -> Duration {
+        (self.full_at).map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const RATE: Rate = Rate::per_second(1000, 500);
+
+    fn at(start: Instant, millis: u64) -> Instant {
+        start + Duration::from_millis(millis)
+    }
+
+    /// Spends each `(at, amount)` in order and compares the delays, all in milliseconds.
+    fn check(rate: Rate, spent: &[(u64, usize, u64)]) {
+        let (start, mut limit) = (Instant::now(), RateLimit::new(rate));
+        for (when, amount, wait) in spent {
+            let waited = limit.spend(at(start, *when), *amount);
+            assert_eq!(waited, Duration::from_millis(*wait), "{amount} at {when}");
+            assert_eq!(limit.wait(at(start, *when)), waited, "wait() changes nothing");
+        }
+    }
+
+    #[test]
+    fn a_burst_passes_and_the_rest_waits() {
+        check(
+            RATE,
+            &[
+                (0, 500, 0),
+                (0, 1, 1),
+                (0, 99, 100),
+                (100, 0, 0),
+                (100, 100, 100),
+                (10_000, 500, 0),
+            ],
+        );
+        check(RATE, &[(0, 1500, 1000), (999, 0, 1), (1000, 0, 0), (1500, 500, 0)]);
+        check(Rate::per_second(10, 0), &[(0, 1, 100), (100, 1, 100)]);
+        check(Rate::UNLIMITED, &[(0, usize::MAX, 0), (0, usize::MAX, 0)]);
+    }
+
+    #[test]
+    fn a_refusal_takes_nothing_and_says_how_long_to_wait() {
+        let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per(1, 600, 2)));
+        for (secs, amount, expected) in [
+            (0, 1, Ok(())),
+            (0, 2, Err(600)),
+            (0, 1, Ok(())),
+            (100, 1, Err(500)),
+            (600, 1, Ok(())),
+            (600, 9, Err(1200)),
+            (1800, 9, Ok(())),
+            (1800, 1, Err(4800)),
+        ] {
+            let spent = limit.try_spend(at(start, secs * 1000), amount);
+            assert_eq!(spent, expected.map_err(Duration::from_secs), "{amount} at {secs}");
+        }
+    }
+
+    #[test]
+    fn nothing_overflows_and_delays_are_limited() {
+        let longest = u64::try_from(LONGEST_WAIT.as_millis()).unwrap();
+        check(
+            RATE,
+            &[(0, usize::MAX, longest), (0, usize::MAX, longest), (longest, 0, 0)],
+        );
+        check(Rate::per_second(1, u32::MAX), &[(0, 1 << 32, 1000)]);
+        check(Rate::per_second(u32::MAX, u32::MAX), &[(0, 1 << 31, 0)]);
+    }
+
+    #[test]
+    fn clock_jumps_cause_limited_delays_only() {
+        let day = 86_400_000;
+        let longest = u64::try_from(LONGEST_WAIT.as_millis()).unwrap();
+        check(
+            RATE,
+            &[(day, 600, 100), (0, 1, longest), (longest, 0, 0), (day, 500, 0)],
+        );
+    }
+
+    #[test]
+    fn new_rate_keeps_the_debt() {
+        let start = Instant::now();
+        let mut limit = RateLimit::new(RATE);
+        limit.spend(start, 1500);
+        limit.set_rate(Rate::per_second(1000, 0));
+        assert_eq!(limit.wait(start), Duration::from_millis(1500));
+        limit.set_rate(Rate::UNLIMITED);
+        assert_eq!(limit.spend(start, 1), Duration::ZERO);
+    }
+
+    proptest! {
+        /// A sender that respects the delays never gets more than the burst and the rate allow, plus or minus one read.
+        #[test]
+        fn throughput_follows_the_rate(
+            per_second in 1_u32..100_000,
+            burst in 0_u32..100_000,
+            reads in proptest::collection::vec((1_usize..10_000, 0_u64..5_000), 1..100),
+        ) {
+            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
+            let (mut now, mut passed) = (start, 0_u128);
+            for (amount, pause) in reads {
+                // A single read worth more than the longest delay would exceed the rate.
+                let amount = amount.min(50 * usize::try_from(per_second).unwrap());
+                let wait = limit.spend(now, amount);
+                prop_assert!(wait <= LONGEST_WAIT);
+                passed += u128::try_from(amount).unwrap();
+                now += wait;
+                let flowed = u128::from(per_second) * (now - start).as_nanos() / NANOS_PER_SECOND;
+                prop_assert!(passed <= flowed + u128::from(burst) + 1 + u128::from(per_second) / 1_000_000);
+                now += Duration::from_millis(pause);
+            }
+        }
+
+        #[test]
+        fn no_input_panics(
+            per_second: u32, burst: u32, spent in proptest::collection::vec((any::<usize>(), any::<u32>()), 0..50),
+        ) {
+            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
+            for (amount, millis) in spent {
+                prop_assert!(limit.spend(at(start, millis.into()), amount) <= LONGEST_WAIT);
+            }
+        }
+    }
+}

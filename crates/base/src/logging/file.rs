@@ -1,0 +1,259 @@
+//! The log file, which has older lines than the memory. The server itself writes to standard error; a log file exists
+//! if whoever started it has redirected that to a file.
+
+use std::{
+    fmt::Write as _,
+    fs::File,
+    io,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+};
+
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+
+use super::line::{LineFilter, LineText};
+use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
+
+/// Standard error of this process (Linux).
+const STANDARD_ERROR: &str = "/proc/self/fd/2";
+/// Maximum number of bytes read for one page. The next page continues there.
+const SCANNED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Number of bytes read at a time. A longer line is cut.
+const BLOCK_BYTES: u64 = 128 * 1024;
+
+/// Size of the log file in bytes; `None` if there is none.
+pub(super) fn size() -> Option<u64> {
+    let metadata = std::fs::metadata(STANDARD_ERROR).ok()?;
+    metadata.is_file().then_some(metadata.size())
+}
+
+/// Opens the log file for reading; `None` if there is none, or this user may not read it.
+pub(super) fn open() -> Option<File> {
+    size()?;
+    File::open(STANDARD_ERROR).ok()
+}
+
+/// Returns the latest lines before the position of the filter that match it. Reads the file backwards.
+pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
+    let line_filter = LineFilter::of(filter);
+    let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
+    let size = file.metadata()?.size();
+    let mut end = match filter.before {
+        0 => size,
+        before => size.min(before - 1),
+    };
+    let stop = end.saturating_sub(SCANNED_BYTES_MAX);
+    let mut lines: Vec<LogLine> = Vec::new();
+    while end > stop && lines.len() < limit {
+        let block = Block::before(file, end)?;
+        let matching = block.lines().into_iter().rev().filter(|line| line_filter.matches(line));
+        lines.extend(matching.take(limit - lines.len()));
+        end = block.start;
+    }
+    // A full page continues before its first line, which may be in the middle of a block.
+    if let Some(first) = lines.last().filter(|_| lines.len() == limit) {
+        end = first.number - 1;
+    }
+    lines.reverse();
+    Ok(LogPage {
+        lines,
+        older: (end > 0).then_some(end + 1),
+        file_bytes: Some(size),
+        ..LogPage::default()
+    })
+}
+
+/// Whole lines of the file.
+struct Block {
+    /// Position of the first line.
+    start: u64,
+    text: String,
+}
+
+impl Block {
+    /// Reads the lines before this position.
+    fn before(file: &File, end: u64) -> io::Result<Self> {
+        let start = end.saturating_sub(BLOCK_BYTES);
+        let mut bytes = vec![0; usize::try_from(end - start).unwrap_or_default()];
+        file.read_exact_at(&mut bytes, start)?;
+        // The first line began in the block before, which has the whole of it.
+        let cut = match start {
+            0 => 0,
+            _ => bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1),
+        };
+        // Without another line, this one is longer than a block.
+        let cut = if cut == bytes.len() { 0 } else { cut };
+        Ok(Self {
+            start: start + cut as u64,
+            text: String::from_utf8_lossy(&bytes[cut..]).into_owned(),
+        })
+    }
+
+    fn lines(&self) -> Vec<LogLine> {
+        let mut position = self.start;
+        let mut lines = Vec::new();
+        for line in self.text.split_inclusive('\n') {
+            lines.extend(parse(line.trim_end(), position + 1));
+            position += line.len() as u64;
+        }
+        lines
+    }
+}
+
+/// Parses a line in one of the two formats of `log.format`. Others, such as the message of a panic, are kept as they
+/// are. `None` if it is empty.
+fn parse(line: &str, number: u64) -> Option<LogLine> {
+    let (at, level, target, text) = if line.is_empty() {
+        return None;
+    } else if let Some(event) = json(line) {
+        event
+    } else if let Some((at, level, target, text)) = human(line) {
+        (at, level, target.to_owned(), text.to_owned())
+    } else {
+        (Timestamp::UNIX_EPOCH, LogLevel::Info, String::new(), line.to_owned())
+    };
+    let mut shown = LineText::default();
+    // An error means that the text was cut.
+    let _ = shown.write_str(&text);
+    Some(LogLine {
+        number,
+        at,
+        level,
+        target,
+        text: shown.0,
+    })
+}
+
+/// Time, level, target and text of `2026-12-20T15:09:12.123456Z  INFO ops: a text name="value"`.
+fn human(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
+    let (time, rest) = line.split_once(' ')?;
+    let at = time.parse::<Timestamp>().ok()?;
+    let (level, rest) = rest.trim_start().split_once(' ')?;
+    let level = level.to_ascii_lowercase().parse::<LogLevel>().ok()?;
+    let (target, text) = rest.split_once(": ")?;
+    Some((at, level, target, text))
+}
+
+/// Time, level, target and text of an event in JSON.
+fn json(line: &str) -> Option<(Timestamp, LogLevel, String, String)> {
+    if !line.starts_with('{') {
+        return None;
+    }
+    let mut fields: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let mut take = |name: &str| match fields.remove(name) {
+        Some(Value::String(text)) => Some(text),
+        _ => None,
+    };
+    let at = take("timestamp")?.parse::<Timestamp>().ok()?;
+    let level = take("level")?.to_ascii_lowercase().parse::<LogLevel>().ok()?;
+    let (target, mut text) = (take("target")?, take("message").unwrap_or_default());
+    for (name, value) in fields {
+        let _ = write!(text, " {name}={value}");
+    }
+    Some((at, level, target, text))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::io::Write as _;
+
+    use super::*;
+
+    fn line(number: usize) -> String {
+        format!("2026-12-20T15:09:12.{number:06}Z  WARN c2s::session: line {number} jid=\"a@b\"\n")
+    }
+
+    fn written(text: &str) -> File {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file
+    }
+
+    /// The texts of all pages, the latest page first.
+    fn pages(file: &File, filter: &LogFilter) -> Vec<Vec<String>> {
+        let (mut filter, mut pages) = (filter.clone(), Vec::new());
+        loop {
+            let page = page(file, &filter).unwrap();
+            pages.push(page.lines.into_iter().map(|line| line.text).collect());
+            match page.older {
+                Some(before) => filter.before = before,
+                None => return pages,
+            }
+        }
+    }
+
+    #[test]
+    fn both_formats_and_other_lines_are_parsed() {
+        let time = "2026-12-20T15:09:12.123456Z";
+        let human = &format!("{time}  INFO ops::logs: it works: yes name=\"x\"");
+        let event = r#""level":"ERROR","message":"it fails","count":3,"target":"c2s""#;
+        let json = &format!("{{\"timestamp\":\"{time}\",{event}}}");
+        for (line, expected) in [
+            (
+                human.as_str(),
+                Some((LogLevel::Info, "ops::logs", "it works: yes name=\"x\"")),
+            ),
+            (json.as_str(), Some((LogLevel::Error, "c2s", "it fails count=3"))),
+            (
+                "thread 'main' panicked",
+                Some((LogLevel::Info, "", "thread 'main' panicked")),
+            ),
+            ("{not json", Some((LogLevel::Info, "", "{not json"))),
+            ("a \u{1b}[2J", Some((LogLevel::Info, "", "a \\u{1b}[2J"))),
+            ("", None),
+        ] {
+            let parsed = parse(line, 1);
+            let found = parsed
+                .as_ref()
+                .map(|line| (line.level, line.target.as_str(), line.text.as_str()));
+            assert_eq!(found, expected, "{line}");
+        }
+        assert_eq!(parse(human, 1).unwrap().at, parse(json, 1).unwrap().at);
+        assert_eq!(parse(human, 1).unwrap().at.subsec_microsecond(), 123_456);
+    }
+
+    #[test]
+    fn every_line_is_on_one_page() {
+        // More than one block.
+        let count = 6_000;
+        let file = written(&(0..count).map(line).collect::<String>());
+        let filter = LogFilter {
+            limit: LOG_PAGE_MAX,
+            ..LogFilter::default()
+        };
+        let pages = pages(&file, &filter);
+        assert_eq!(pages.len(), count / LOG_PAGE_MAX as usize);
+        let all: Vec<String> = pages.into_iter().rev().flatten().collect();
+        let expected = (0..count).map(|number| format!("line {number} jid=\"a@b\""));
+        assert!(all.into_iter().eq(expected));
+    }
+
+    #[test]
+    fn a_rare_line_is_found_far_before_the_end() {
+        // More than is read for one page.
+        let many: String = (0..70_000).map(line).collect();
+        let file = written(&format!("a needle\n{many}"));
+        let filter = LogFilter {
+            text: "NEEDLE".to_owned(),
+            limit: 10,
+            ..LogFilter::default()
+        };
+        let found: Vec<String> = pages(&file, &filter).into_iter().flatten().collect();
+        assert_eq!(found, ["a needle"]);
+    }
+
+    #[test]
+    fn a_line_longer_than_a_block_does_not_stop_the_search() {
+        let long = "x".repeat(3 * usize::try_from(BLOCK_BYTES).unwrap());
+        let file = written(&format!("first\n{long}\nlast"));
+        let filter = LogFilter {
+            limit: 100,
+            ..LogFilter::default()
+        };
+        let found: Vec<String> = pages(&file, &filter).into_iter().flatten().collect();
+        assert_eq!((found[0].as_str(), found[found.len() - 1].as_str()), ("first", "last"));
+        assert_eq!(pages(&written(""), &filter), [Vec::<String>::new()]);
+    }
+}

@@ -1,0 +1,88 @@
+//! Text of a log line, and the filter for lines.
+
+use std::fmt;
+
+use crate::logging::{LogFilter, LogLine};
+
+/// Maximum bytes of a line; longer ones are cut.
+const LINE_BYTES_MAX: usize = 2_000;
+
+/// A log line with a maximum length. Control characters are escaped, because they could manipulate a terminal.
+#[derive(Default)]
+pub(super) struct LineText(pub(super) String);
+
+/// Filter for log lines, with the text in lower case.
+pub(super) struct LineFilter<'a> {
+    filter: &'a LogFilter,
+    text: String,
+}
+
+impl<'a> LineFilter<'a> {
+    pub(super) fn of(filter: &'a LogFilter) -> Self {
+        Self {
+            text: filter.text.to_lowercase(),
+            filter,
+        }
+    }
+
+    pub(super) fn matches(&self, line: &LogLine) -> bool {
+        self.filter.level.is_none_or(|level| line.level <= level)
+            && line.target.contains(&self.filter.target)
+            && (self.text.is_empty() || line.text.to_lowercase().contains(&self.text))
+    }
+}
+
+impl fmt::Write for LineText {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        const CUT: &str = " … cut";
+        for character in text.chars() {
+            if self.0.len() >= LINE_BYTES_MAX {
+                // The rest of the text is skipped.
+                if !self.0.ends_with(CUT) {
+                    self.0.push_str(CUT);
+                }
+                return Err(fmt::Error);
+            }
+            if is_control_or_bidi(character) {
+                self.0.extend(character.escape_default());
+            } else {
+                self.0.push(character);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a character moves the cursor, ends a line, or changes the text direction (UAX #9).
+fn is_control_or_bidi(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_and_long_lines_are_cut() {
+        let line = |text: &str| {
+            let mut line = LineText::default();
+            let _ = line.write_str(text);
+            line.0
+        };
+        assert_eq!(line("a\r\nb\u{1b}[2J\0"), "a\\r\\nb\\u{1b}[2J\\u{0}");
+        assert_eq!(
+            line("\u{202e}abc\u{2066}\u{2028}\u{200b}"),
+            "\\u{202e}abc\\u{2066}\\u{2028}\\u{200b}"
+        );
+        assert_eq!(line("ünï <b>&"), "ünï <b>&");
+        let long = line(&"ü".repeat(LINE_BYTES_MAX));
+        assert!(
+            long.ends_with(" … cut") && long.len() < LINE_BYTES_MAX + 16,
+            "{}",
+            long.len()
+        );
+    }
+}

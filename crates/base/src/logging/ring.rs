@@ -1,0 +1,222 @@
+//! The latest log lines, in memory, for the console.
+
+use std::{
+    collections::VecDeque,
+    fmt::{Debug, Write as _},
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use tracing::{
+    Event, Level, Metadata, Subscriber,
+    field::{Field, Visit},
+};
+use tracing_subscriber::{Layer, layer::Context};
+
+use super::line::{LineFilter, LineText};
+use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
+
+/// Maximum number of lines: with the maximum length of a line that is 4 MB.
+const LINES_MAX: usize = 2_000;
+
+/// Buffer of the latest lines. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Ring(Arc<Mutex<Lines>>);
+
+#[derive(Default)]
+struct Lines {
+    lines: VecDeque<LogLine>,
+    last: u64,
+}
+
+impl Ring {
+    fn push(&self, at: Timestamp, level: LogLevel, target: &str, text: String) {
+        let target = target.to_owned();
+        let mut all = self.0.lock();
+        all.last += 1;
+        let line = LogLine {
+            number: all.last,
+            at,
+            level,
+            target,
+            text,
+        };
+        if all.lines.len() == LINES_MAX {
+            all.lines.pop_front();
+        }
+        all.lines.push_back(line);
+    }
+
+    /// Returns the latest lines that match the filter.
+    pub(super) fn page(&self, filter: &LogFilter) -> LogPage {
+        let line_filter = LineFilter::of(filter);
+        let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
+        let all = self.0.lock();
+        let newer = all.lines.iter().rev().take_while(|line| line.number > filter.after);
+        let mut matching = newer
+            .filter(|line| filter.before == 0 || line.number < filter.before)
+            .filter(|line| line_filter.matches(line));
+        let mut lines: Vec<LogLine> = matching.by_ref().take(limit).cloned().collect();
+        lines.reverse();
+        let first = all.lines.front().map_or(all.last + 1, |line| line.number);
+        LogPage {
+            older: matching.next().and(lines.first()).map(|line| line.number),
+            lines,
+            last: all.last,
+            // The first request has missed nothing.
+            missed: match filter.after {
+                0 => 0,
+                after => first.saturating_sub(after + 1),
+            },
+            remembers: LINES_MAX as u64,
+            ..LogPage::default()
+        }
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Ring {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut event_text = EventText::default();
+        event.record(&mut event_text);
+        let metadata = event.metadata();
+        self.push(Timestamp::now(), level(metadata), metadata.target(), event_text.text());
+    }
+}
+
+fn level(metadata: &Metadata<'_>) -> LogLevel {
+    match *metadata.level() {
+        Level::ERROR => LogLevel::Error,
+        Level::WARN => LogLevel::Warn,
+        Level::INFO => LogLevel::Info,
+        Level::DEBUG => LogLevel::Debug,
+        Level::TRACE => LogLevel::Trace,
+    }
+}
+
+/// Text of an event: its message first, then its fields.
+#[derive(Default)]
+struct EventText {
+    message: LineText,
+    fields: LineText,
+}
+
+impl EventText {
+    fn text(mut self) -> String {
+        let fields = std::mem::take(&mut self.fields.0);
+        let _ = self.message.write_str(&fields);
+        self.message.0
+    }
+}
+
+impl Visit for EventText {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let _ = match field.name() {
+            "message" => write!(self.message, "{value:?}"),
+            name => write!(self.fields, " {name}={value:?}"),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn ring(count: usize) -> Ring {
+        let ring = Ring::default();
+        for number in 1..=count {
+            let level = LogLevel::ALL[number % 5];
+            ring.push(
+                Timestamp::UNIX_EPOCH,
+                level,
+                if number % 2 == 0 { "c2s" } else { "router::deliver" },
+                format!("Line {number}"),
+            );
+        }
+        ring
+    }
+
+    fn filter_after(after: u64) -> LogFilter {
+        LogFilter {
+            after,
+            limit: 3,
+            ..LogFilter::default()
+        }
+    }
+
+    #[track_caller]
+    fn check(ring: &Ring, filter: &LogFilter, expected: &[u64]) {
+        let numbers: Vec<u64> = ring.page(filter).lines.iter().map(|line| line.number).collect();
+        assert_eq!(numbers, expected, "{filter:?}");
+    }
+
+    #[test]
+    fn a_page_has_the_latest_lines_or_those_after_a_number() {
+        let ring = ring(10);
+        check(&ring, &filter_after(0), &[8, 9, 10]);
+        check(&ring, &filter_after(9), &[10]);
+        check(&ring, &filter_after(10), &[]);
+        check(
+            &ring,
+            &LogFilter {
+                level: Some(LogLevel::Warn),
+                ..filter_after(0)
+            },
+            &[5, 6, 10],
+        );
+        check(
+            &ring,
+            &LogFilter {
+                target: "router".into(),
+                ..filter_after(0)
+            },
+            &[5, 7, 9],
+        );
+        check(
+            &ring,
+            &LogFilter {
+                text: "line 1".into(),
+                ..filter_after(0)
+            },
+            &[1, 10],
+        );
+        assert_eq!(ring.page(&filter_after(10)).last, 10);
+    }
+
+    #[test]
+    fn older_lines_are_on_the_pages_before() {
+        let ring = ring(10);
+        let level = Some(LogLevel::Info);
+        let mut filter = LogFilter {
+            level,
+            limit: 2,
+            ..LogFilter::default()
+        };
+        let mut seen = Vec::new();
+        loop {
+            let page = ring.page(&filter);
+            seen.push(page.lines.iter().map(|line| line.number).collect::<Vec<_>>());
+            match page.older {
+                Some(before) => filter.before = before,
+                None => break,
+            }
+        }
+        assert_eq!(seen, [[7, 10].to_vec(), [5, 6].to_vec(), [1, 2].to_vec()]);
+    }
+
+    #[test]
+    fn old_lines_are_dropped_and_reported_as_missed() {
+        let ring = ring(LINES_MAX + 100);
+        assert_eq!(ring.0.lock().lines.len(), LINES_MAX);
+        assert_eq!(ring.page(&filter_after(0)).missed, 0);
+        assert_eq!(ring.page(&filter_after(50)).missed, 50);
+        assert_eq!(ring.page(&filter_after(100)).missed, 0);
+        let much = LogFilter {
+            limit: u32::MAX,
+            ..filter_after(0)
+        };
+        assert_eq!(ring.page(&much).lines.len(), LOG_PAGE_MAX as usize);
+    }
+}

@@ -1,0 +1,72 @@
+//! The wire format, in postcard: a request follows its name, and a response is a `Result` with a [`Refusal`].
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use text::Text;
+
+use crate::rpc::{Request, RpcError};
+
+/// The errors that the receiver reports.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Refusal {
+    Unknown,
+    Failed(Text),
+}
+
+impl Refusal {
+    /// Encodes an error response, which is the same for every response type.
+    pub(super) fn into_response(self) -> Bytes {
+        encode(&Err::<(), Self>(self))
+    }
+}
+
+/// Encodes a request for [`Handlers::handle`](crate::rpc::Handlers::handle).
+pub fn encode_request<R: Request>(request: &R) -> Bytes {
+    encode(&(R::NAME, request))
+}
+
+/// Decodes what the transport has received from `node`.
+///
+/// # Errors
+///
+/// Returns the transport's error, the node's error, or [`RpcError::Unknown`] if the response is malformed.
+pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>) -> Result<R::Response, RpcError> {
+    let bytes = received?;
+    match decode::<Result<R::Response, Refusal>>(node, &bytes) {
+        Some(Ok(response)) => Ok(response),
+        Some(Err(Refusal::Failed(why))) => Err(RpcError::Failed(why)),
+        Some(Err(Refusal::Unknown)) | None => Err(RpcError::Unknown),
+    }
+}
+
+/// Encodes a response that the caller sees as [`RpcError::Failed`].
+#[must_use]
+pub fn encode_failure(why: Text) -> Bytes {
+    Refusal::Failed(why).into_response()
+}
+
+/// Encodes a value for another node.
+pub fn encode(value: &impl Serialize) -> Bytes {
+    to_vec(value).into()
+}
+
+/// Like [`encode`], for a payload inside another message.
+pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("plain data can be serialised")
+}
+
+/// Decodes a value from `node`. A failure is counted and logged.
+#[must_use]
+pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
+    postcard::from_bytes(bytes)
+        .inspect_err(|error| report(node, std::any::type_name::<T>(), error))
+        .ok()
+}
+
+fn report(node: u64, expected: &str, error: &postcard::Error) {
+    crate::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
+    tracing::warn!(
+        target: "cluster", node, expected, %error,
+        "could not decode a frame from another node; check that all nodes run the same version"
+    );
+}

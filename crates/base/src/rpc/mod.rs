@@ -1,0 +1,95 @@
+//! Typed RPC between the nodes of a cluster.
+//!
+//! 1. Declare a request, its name and its response with [`requests!`].
+//! 2. Register its handler in the node's [`Handlers`].
+//! 3. Call it with `Context::call` in routing code, or with `Cluster::call` elsewhere.
+//!
+//! Requests are handled concurrently. One that times out may still run, and one may run twice after a reconnect.
+//! Traffic that needs ordering instead of a response is a one-way [`Message`].
+//!
+//! This module has no transport, so that the router does not depend on Raft and tests can substitute the network.
+
+mod codec;
+mod handlers;
+
+use serde::{Serialize, de::DeserializeOwned};
+use text::{Text, Translatable, text};
+
+pub use codec::{decode, decode_response, encode, encode_failure, encode_request, to_vec};
+pub use handlers::Handlers;
+
+pub use crate::{message, requests};
+
+/// A request to another node. Implement it with [`requests!`].
+pub trait Request: Serialize + DeserializeOwned + Send + 'static {
+    /// Name on the wire. Never reused for another request.
+    const NAME: &'static str;
+    /// What the handler returns.
+    type Response: Serialize + DeserializeOwned + Send + 'static;
+}
+
+/// A one-way message to a service on another node, delivered at most once and in order with the stanzas for that node.
+/// Implement it with [`message!`].
+pub trait Message: Serialize {
+    /// Name of the receiving service.
+    const SERVICE: &'static str;
+}
+
+/// Declares all requests of a module, as `"name": RequestType => ResponseType;`.
+///
+/// Also generates their snapshot test, so the crate needs `testkit` as a dev-dependency.
+#[macro_export]
+macro_rules! requests {
+    ($($name:literal: $request:ty => $response:ty;)+) => {
+        $(impl $crate::rpc::Request for $request {
+            const NAME: &'static str = $name;
+            type Response = $response;
+        })+
+
+        #[test]
+        fn requests_match_their_wire_snapshots() {
+            $(::testkit::node_wire::check_request::<$request>();)+
+        }
+    };
+}
+
+/// Declares the message type of a service, as `service_name, MessageType`, and generates its snapshot test.
+#[macro_export]
+macro_rules! message {
+    ($service:expr, $message:ty) => {
+        impl $crate::rpc::Message for $message {
+            const SERVICE: &'static str = $service;
+        }
+
+        #[test]
+        fn messages_match_their_wire_snapshot() {
+            ::testkit::node_wire::check_message::<$message>();
+        }
+    };
+}
+
+/// Why a node returned no response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// The node did not respond in time. It may still handle the request.
+    Timeout,
+    /// The node is not a member, or no longer one.
+    Gone,
+    /// The node has no handler for the request, or uses another format.
+    Unknown,
+    /// The handler failed.
+    Failed(Text),
+}
+
+impl Translatable for RpcError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Timeout => text!("it did not answer in time"),
+            Self::Gone => text!("it is not a member of the cluster"),
+            Self::Unknown => text!("its version does not support this request"),
+            Self::Failed(why) => why.clone(),
+        }
+    }
+}
+
+text::impl_display!(RpcError);

@@ -1,0 +1,86 @@
+//! The current values of the properties. Each part of the server asks for its settings once, and then gets every change.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+
+use crate::settings::{Properties, Values};
+
+/// Settings that may change at any time.
+pub type Live<S> = Arc<ArcSwap<S>>;
+
+/// The current values of all properties. Clones share them.
+#[derive(Clone, Default)]
+pub struct Current(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    values: Values,
+    listeners: Vec<Listener>,
+}
+
+type Listener = Box<dyn Fn(&Values) + Send>;
+
+impl Current {
+    /// The settings as they are now.
+    #[must_use]
+    pub fn read<S: Properties>(&self) -> S {
+        self.0.lock().values.read()
+    }
+
+    /// Settings that are always up to date.
+    #[must_use]
+    pub fn live<S: Properties + Send + Sync + 'static>(&self) -> Live<S> {
+        self.live_from(Values::read)
+    }
+
+    /// The same, for settings that are made from the properties of several crates.
+    pub fn live_from<S: Default + Send + Sync + 'static>(&self, make: fn(&Values) -> S) -> Live<S> {
+        let live = Live::default();
+        let shared = Arc::clone(&live);
+        self.apply(move |values| shared.store(Arc::new(make(values))));
+        live
+    }
+
+    /// Calls `listener` now and after each change. Listeners are called in the order in which they were added. They must
+    /// not use this [`Current`].
+    pub fn apply(&self, listener: impl Fn(&Values) + Send + 'static) {
+        let mut state = self.0.lock();
+        listener(&state.values);
+        state.listeners.push(Box::new(listener));
+    }
+
+    /// Replaces the values, and gives them to all who have asked for settings.
+    pub fn replace(&self, values: Values) {
+        let mut state = self.0.lock();
+        state.listeners.iter().for_each(|listener| listener(&values));
+        state.values = values;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Value;
+
+    #[derive(crate::settings::Properties)]
+    struct Settings {
+        /// A number.
+        #[property("number", "Number", range = 0..=9)]
+        #[effects(none)]
+        number: u8,
+    }
+
+    #[test]
+    fn listener_gets_the_present_values_and_each_change_after_the_settings_before_it() {
+        let (current, seen) = (Current::default(), Arc::new(Mutex::new(Vec::new())));
+        let set = |number| current.replace(Values([("number", Value::Int(number))].into()));
+        set(1);
+        let (live, log) = (current.live::<Settings>(), Arc::clone(&seen));
+        current.apply(move |values| log.lock().push((values.read::<Settings>().number, live.load().number)));
+        set(2);
+        assert_eq!(*seen.lock(), [(1, 1), (2, 2)]);
+        assert_eq!(current.read::<Settings>().number, 2);
+    }
+}

@@ -1,0 +1,188 @@
+//! Types of settings, and parsing of their values.
+
+use std::{fmt, ops::RangeInclusive};
+
+use text::{StaticText, Text, Translatable, text};
+
+use crate::settings::Value;
+
+/// Type of a setting.
+#[derive(Debug, Clone, Copy)]
+pub enum Kind {
+    /// `true` or `false`.
+    Bool,
+    /// An integer in this range, both ends included.
+    Int {
+        /// Minimum.
+        min: i64,
+        /// Maximum.
+        max: i64,
+    },
+    /// One of the words that this function returns, each with its label.
+    Choice(fn() -> Vec<(&'static str, StaticText)>),
+    /// A text that passes the check.
+    Text(Check),
+    /// A list of texts that each pass the check; may be empty.
+    List(Check),
+}
+
+/// Check for a text.
+#[derive(Clone, Copy)]
+pub struct Check {
+    /// Description of the allowed texts, as a plural noun: "absolute file names".
+    pub allowed: StaticText,
+    /// Function that checks a text.
+    pub is_allowed: fn(&str) -> bool,
+}
+
+/// Error for a value that is not allowed. Its text does not repeat the value, which may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub struct BadValue {
+    /// Description of the allowed values.
+    pub allowed: Text,
+}
+
+impl Translatable for BadValue {
+    fn text(&self) -> Text {
+        text!("this setting accepts only {allowed}", allowed = self.allowed)
+    }
+}
+
+/// Upper limit for the length of a list.
+const LIST_MAX: usize = 256;
+
+impl Kind {
+    /// An integer in this range.
+    #[must_use]
+    pub const fn number(range: RangeInclusive<i64>) -> Self {
+        Self::Int {
+            min: *range.start(),
+            max: *range.end(),
+        }
+    }
+    /// Parses the text form of environment variables, flags and properties. Lists are separated by commas.
+    ///
+    /// # Errors
+    /// If the text does not fit the type.
+    pub fn parse(self, text: &str) -> Result<Value, BadValue> {
+        let value = match self {
+            Self::Bool => text.parse().ok().map(Value::Bool),
+            Self::Int { .. } => text.parse().ok().map(Value::Int),
+            Self::Choice(_) | Self::Text(_) => Some(Value::Text(text.to_owned())),
+            Self::List(_) => Some(Value::List(split(text))),
+        };
+        self.accept(value.ok_or_else(|| self.refusal())?)
+    }
+
+    /// Checks a value from a typed source such as TOML or JSON.
+    ///
+    /// # Errors
+    /// If it is of another type or out of range.
+    pub fn accept(self, value: Value) -> Result<Value, BadValue> {
+        let is_allowed = match (self, &value) {
+            (Self::Bool, Value::Bool(_)) => true,
+            (Self::Int { min, max }, Value::Int(value)) => (min..=max).contains(value),
+            (Self::Choice(words), Value::Text(text)) => words().iter().any(|(word, _)| word == text),
+            (Self::Text(check), Value::Text(text)) => (check.is_allowed)(text),
+            (Self::List(check), Value::List(texts)) => {
+                texts.len() <= LIST_MAX && texts.iter().all(|text| (check.is_allowed)(text))
+            }
+            _ => false,
+        };
+        if is_allowed { Ok(value) } else { Err(self.refusal()) }
+    }
+
+    fn refusal(self) -> BadValue {
+        BadValue { allowed: self.text() }
+    }
+}
+
+impl Translatable for Kind {
+    /// Description of the allowed values.
+    fn text(&self) -> Text {
+        match self {
+            Self::Bool => text!("true and false"),
+            Self::Int { min, max } => text!("whole numbers from {min} to {max}"),
+            Self::Choice(words) => {
+                Text::untranslated(words().iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "))
+            }
+            Self::Text(check) => check.allowed.text(),
+            Self::List(check) => text!("lists of {what}", what = check.allowed),
+        }
+    }
+}
+
+text::impl_display!(Kind, BadValue);
+
+impl fmt::Debug for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.allowed.0)
+    }
+}
+
+fn split(text: &str) -> Vec<String> {
+    text.split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHORT: Check = Check {
+        allowed: StaticText("words of one to three letters"),
+        is_allowed: |text| (1..=3).contains(&text.len()),
+    };
+
+    fn check(kind: Kind, text: &str, expected: impl Into<Option<Value>>) {
+        let expected = expected.into();
+        assert_eq!(kind.parse(text).ok(), expected, "{kind}: {text:?}");
+    }
+
+    #[test]
+    fn values_are_parsed_and_checked() {
+        let int = Kind::Int { min: -1, max: 10 };
+        let choice = Kind::Choice(|| ["bounce", "drop"].map(|word| (word, StaticText(word))).into());
+        let texts = |list: &[&str]| Some(Value::List(list.iter().map(|text| (*text).to_owned()).collect()));
+        check(Kind::Bool, "true", Some(Value::Bool(true)));
+        check(Kind::Bool, "yes", None);
+        check(int, "-1", Some(Value::Int(-1)));
+        check(int, "10", Some(Value::Int(10)));
+        check(int, "11", None);
+        check(int, "ten", None);
+        check(int, "", None);
+        check(choice, "drop", Some(Value::Text("drop".into())));
+        check(choice, "Drop", None);
+        check(Kind::Text(SHORT), "abc", Some(Value::Text("abc".into())));
+        check(Kind::Text(SHORT), "abcd", None);
+        check(Kind::List(SHORT), "", texts(&[]));
+        check(Kind::List(SHORT), "a, b,c", texts(&["a", "b", "c"]));
+        check(Kind::List(SHORT), "a,abcd", None);
+    }
+
+    #[test]
+    fn typed_value_must_have_the_right_type() {
+        for (kind, value) in [
+            (Kind::Bool, Value::Text("true".into())),
+            (Kind::Int { min: 0, max: 9 }, Value::Text("5".into())),
+            (Kind::Text(SHORT), Value::Int(5)),
+            (Kind::List(SHORT), Value::Text("a".into())),
+        ] {
+            assert!(kind.accept(value.clone()).is_err(), "{kind}: {value:?}");
+        }
+    }
+
+    #[test]
+    fn error_lists_the_allowed_values() {
+        let refusal = Kind::Int { min: 1, max: 5 }
+            .parse("9")
+            .map_err(|refusal| refusal.to_string());
+        assert_eq!(
+            refusal,
+            Err("this setting accepts only whole numbers from 1 to 5".to_owned())
+        );
+    }
+}
