@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use cluster::secrets::{NoKeyStore, Sealing};
 use protocol::{Jid, ns};
-use sealing::{NoKeyStore, Sealing};
 use sources::{AccountSource, Answer, SourceError, Sources};
 use testkit::{
     client::Connect,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster::secrets::{KEY_ID_NAME, KeyFile, KeyId, SecretKey};
 use data_encoding::HEXLOWER;
-use sealing::{KEY_ID_NAME, KeyFile, KeyId, SecretKey};
 use storage::Secrets;
 use text::{Text, text};
 

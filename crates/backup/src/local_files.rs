@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
-use sealing::{KeyFile, KeyStore as _, SecretKey};
+use cluster::secrets::{KeyFile, KeyStore as _, SecretKey};
 use text::{Text, text};
 
 use crate::{KEY, ServerFiles};

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs::File, path::Path};
 
+use cluster::secrets::{KeyFile, SecretKey};
 use files::{Files, RestoredContent};
-use sealing::{KeyFile, SecretKey};
 use storage::{Options, Restore, RestoreError, Storage};
 use text::Text;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cluster::secrets::{SealError, Sealing};
 use files::Files;
 use futures_util::StreamExt;
 use jiff::Timestamp;
-use sealing::{SealError, Sealing};
 use serde::Serialize;
 use storage::{FileFilter, Storage, StoredFile};
 use text::{Text, text};

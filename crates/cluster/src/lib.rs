@@ -14,6 +14,7 @@
 //! | choice of the Raft voters | `voters` |
 //! | encrypted, ordered connections between nodes | `link` |
 //! | discovery of other nodes | `discovery` |
+//! | encryption of stored secrets, and the shared key | `secrets/` |
 
 mod cache;
 mod calls;
@@ -26,6 +27,7 @@ pub mod lease;
 pub mod link;
 mod message_kind;
 mod raft;
+pub mod secrets;
 mod settings;
 pub mod state;
 pub mod voters;

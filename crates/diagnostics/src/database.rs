@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use base::settings::{Value, Values};
 use certificates::{AcmeSettings, OrderedCertificates};
+use cluster::secrets::{KeyStore as _, SealError};
 use ops::cluster::CLUSTER_ENABLED;
-use sealing::{KeyStore as _, SealError};
 use storage::{Inspection, Options, Storage, StorageError};
 use text::{StaticText, Text, Translatable, text};
 use tokio::net::TcpStream;

@@ -5,9 +5,11 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use base::settings::Catalogue;
 use certificates::Origins;
-use cluster::link::LinkSettings;
+use cluster::{
+    link::LinkSettings,
+    secrets::{KeyFile, Sealing},
+};
 use ops::properties::{Pins, Properties};
-use sealing::{KeyFile, Sealing};
 use storage::Storage;
 
 /// How one server is deployed.

@@ -7,6 +7,7 @@ use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::{BackupSettings, LastBackup};
 use certificates::{Acme, CertificateManager, OrderedCertificates, Origins};
+use cluster::secrets::KeyStatus;
 use jiff::Timestamp;
 use ops::{
     Services,
@@ -14,7 +15,6 @@ use ops::{
     server::{Certificate, HealthWarnings, KEY_TOPIC, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;
-use sealing::KeyStatus;
 use storage::{AccountFilter, ClockChecks, NodeStatus, Server, Storage, StorageError};
 use text::text;
 use tokio::{sync::Notify, time::Instant};

@@ -8,6 +8,7 @@
 //! | `reports` | reports of spam (XEP-0377), for blocking |
 //! | `stages` | the ordered list of stages that a stanza passes through |
 //! | [`settings`] | settings of the features |
+//! | the file transfer proxy (XEP-0065) | `proxy65/` |
 
 mod archive;
 mod blocking;
@@ -31,6 +32,7 @@ mod outage_status;
 mod ping;
 mod presence;
 mod private;
+pub mod proxy65;
 mod registration;
 mod reports;
 mod roster;

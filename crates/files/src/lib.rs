@@ -40,13 +40,13 @@ use async_recursion::async_recursion as boxed;
 
 pub use backup::RestoredContent;
 pub use download::Content;
-pub use http_client::TlsSource;
 pub use name::percent_encoded;
 pub use self_test::SELF_TEST_BYTES;
 pub use settings::{S3Settings, Settings, StoreChoice};
 pub use slot::{Slot, SlotError, SlotRequest};
 pub use storage::StoredFile;
 pub use store::{Bucket, BucketWriter, StoreError};
+pub use transport::http_client::TlsSource;
 pub use upload::{UploadError, UploadRequest};
 
 use store::Stores;

@@ -8,10 +8,9 @@ use std::{
 };
 
 use assembly::{Parts, Platform};
-use features::UploadService;
+use features::{UploadService, proxy65::Proxy};
 use ops::{Actor, Role, Services};
 use protocol::{Jid, Kind, Stanza};
-use proxy65::Proxy;
 use router::{Account, ClientInfo, ConflictPolicy, Delivery, InboxEvent, Registration, Router, Session};
 use storage::Storage;
 use testkit::{
@@ -169,7 +168,7 @@ impl Drop for Server {
 
 /// A proxy for files that does not listen yet.
 pub(crate) fn new_proxy() -> Arc<Proxy> {
-    Proxy::new(proxy65::Settings::default(), 7777, CancellationToken::new())
+    Proxy::new(features::proxy65::Settings::default(), 7777, CancellationToken::new())
 }
 
 /// The operator at the command line.

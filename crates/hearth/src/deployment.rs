@@ -2,8 +2,9 @@
 
 use std::{path::Path, sync::Arc};
 
-use config::{Config, Configuration, Origin, mask_url};
 use diagnostics::{Database, Deployment, Listeners};
+
+use crate::config::{Config, Configuration, Origin, mask_url};
 
 /// Everything that the checks need from the configuration.
 pub(crate) fn describe(configuration: &Configuration) -> Deployment {

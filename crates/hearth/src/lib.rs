@@ -16,9 +16,11 @@
 //! | services for the console | `console`; for the first set-up: `install` |
 //! | commands that need the configuration; the crate `cli` has the others | `commands/` |
 //! | control socket, which connects commands to a running server | `control` |
+//! | configuration file, environment and flags | `config/` |
 
 mod cluster;
 mod commands;
+pub mod config;
 mod console;
 mod control;
 mod deployment;

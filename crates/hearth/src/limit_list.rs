@@ -18,7 +18,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         s2s::LIMITS,
         component::LIMITS,
         files::LIMITS,
-        proxy65::LIMITS,
+        features::proxy65::LIMITS,
         storage::LIMITS,
         sources::LIMITS,
         integrations::LIMITS,

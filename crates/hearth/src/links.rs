@@ -8,16 +8,16 @@ use std::{
     sync::Arc,
 };
 
+use cluster::secrets::Sealing;
 use files::{Files, KeyReply, SigningKey};
-use mail::Mailer;
 use ops::chat_page::{ChatPage, ChatPageParts};
-use sealing::Sealing;
 use storage::Storage;
-use transport::PublicUrl;
+use transport::{PublicUrl, mail::Mailer};
 
 use base::settings::Current;
 use certificates::CertificateManager;
-use config::Config;
+
+use crate::config::Config;
 
 /// The parts that make or send these links.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::net::TcpListener;
 use transport::{BindError, ConnectionLimiter, Listener, ListenerSettings, bind_unlimited};
 
-use config::Config;
+use crate::config::Config;
 
 /// Bound listeners.
 pub(crate) struct Listeners {

@@ -34,7 +34,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<integrations::Settings>()
         .with::<muc::Settings>()
         .with::<files::Settings>()
-        .with::<proxy65::Settings>()
+        .with::<features::proxy65::Settings>()
         .with::<web::HttpSettings>()
         .with::<ops::chat_page::ChatPageSettings>()
         .with::<logins::self_service::SelfServiceSettings>()
@@ -48,7 +48,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<ops::audit::KeepSettings>()
         .with::<ops::server::DatabaseSettings>()
         .with::<ops::server::SelfTestSettings>()
-        .with::<mail::Settings>()
+        .with::<transport::mail::Settings>()
         .with::<backup::BackupSettings>()
 }
 

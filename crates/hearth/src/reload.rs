@@ -13,10 +13,13 @@ use ops::properties::Pins;
 use tokio::sync::Notify;
 use transport::{Certificates, TlsServer};
 
-use crate::properties;
 use base::logging::Logs;
 use certificates::{Authorities, Origins};
-use config::{Config, Configuration, DEFAULT_FILE, Sources, warnings};
+
+use crate::{
+    config::{Config, Configuration, DEFAULT_FILE, Sources, warnings},
+    properties,
+};
 
 /// Interval of the check for changed files.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -102,7 +105,7 @@ impl Reload {
 /// The settings that only a restart changes.
 fn settings_needing_restart(config: &Config) -> Config {
     let mut rest = config.clone();
-    rest.tls = config::Tls::default();
+    rest.tls = crate::config::Tls::default();
     rest.log.level.clear();
     rest
 }

@@ -7,10 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url};
 use ops::chat_page::ChatPage;
 
-use crate::listeners::Addresses;
+use crate::{
+    config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url},
+    listeners::Addresses,
+};
 
 /// Content of the message.
 pub(crate) struct StartupMessage<'a> {

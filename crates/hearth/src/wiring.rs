@@ -7,7 +7,7 @@ use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
 use backup::{Keeper, KeeperParts, ServerFiles};
 use base::settings::Current;
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
-use config::{Config, Configuration, mask_url};
+use cluster::secrets::Sealing;
 use integrations::Integrations;
 use logins::Logins;
 use ops::{
@@ -21,11 +21,13 @@ use ops::{
     server::{ServerLive, ThisServer},
     sessions::SessionControl,
 };
-use sealing::Sealing;
 use sources::Sources;
 use storage::{Host, Storage, StorageError};
 
-use crate::links::Links;
+use crate::{
+    config::{Config, Configuration, mask_url},
+    links::Links,
+};
 
 /// The authenticator, which follows the properties. Without a pepper, there are no login tokens.
 pub(crate) async fn authenticator(

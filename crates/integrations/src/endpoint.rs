@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use data_encoding::BASE64;
-use http_client::Client;
 use hyper::{
     Request,
     header::{CONTENT_TYPE, USER_AGENT},
 };
 use jiff::Timestamp;
 use storage::IntegrationKind;
+use transport::http_client::Client;
 
 /// An address that gets signed requests.
 pub(crate) struct Endpoint {

@@ -5,11 +5,11 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use auth::Refusal;
 use base::limits::{Bound, Budget, Full, Limit, Unit};
 use clap::ValueEnum;
-use events::Content;
 use hyper::StatusCode;
 use jiff::Timestamp;
 use protocol::stream::is_character;
 use serde::{Deserialize, Serialize};
+use storage::events::Content;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 

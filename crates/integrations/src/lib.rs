@@ -42,12 +42,12 @@ use base::{
     limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, Unit},
     settings::Live,
 };
-use http_client::TlsSource;
-use sealing::Sealing;
+use cluster::secrets::Sealing;
 use storage::Storage;
 use text::StaticText;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use transport::http_client::TlsSource;
 
 pub use endpoint::{new_secret, sealing_context};
 pub use hook::{Decision, HookAnswer, HookFile, HookQuestion};

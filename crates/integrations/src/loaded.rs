@@ -11,12 +11,12 @@ use std::{
 
 use aws_lc_rs::hmac;
 use foldhash::HashMap;
-use http_client::Client;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use storage::{Integration, IntegrationKind, StorageError};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
+use transport::http_client::Client;
 
 use crate::{
     Conditions, Configuration, HookSettings, Integrations, RuleSettings, Subscription, WebhookSettings,

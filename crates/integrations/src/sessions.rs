@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use cluster::{Cluster, Event};
-use events::{EventData, EventType, ServerData, SessionData};
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use router::{Context, Feature, Ports, Router, Session, SessionEntry, async_trait};
+use storage::events::{EventData, EventType, ServerData, SessionData};
 
 use crate::Integrations;
 

@@ -5,10 +5,12 @@ use base::{
     settings::Properties,
 };
 use clap::{Args, ValueEnum};
-use events::{EventTypes, Filter};
 use protocol::{Jid, stream::is_character};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use storage::{Integration, IntegrationKind};
+use storage::{
+    Integration, IntegrationKind,
+    events::{EventTypes, Filter},
+};
 use text::{Text, text};
 use transport::Network;
 use url::{Host, Url};

@@ -3,10 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::{Claims, ClusteredCache, Placed, tables};
-use events::Filter;
 use foldhash::HashMap;
 use router::Router;
-use storage::{LogId, StorageError};
+use storage::{LogId, StorageError, events::Filter};
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
@@ -58,7 +57,7 @@ pub struct EventLine {
     pub position: i64,
     /// Its ID.
     pub id: LogId,
-    /// The [`events::Event`] as JSON, on one line.
+    /// The [`storage::events::Event`] as JSON, on one line.
     pub json: String,
 }
 

@@ -2,10 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use events::Filter;
 use http_body_util::{BodyExt, Limited};
 use hyper::StatusCode;
-use storage::{Integration, StorageError};
+use storage::{Integration, StorageError, events::Filter};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData};
 use protocol::Jid;
 use router::{Context, content_of, is_news};
-use storage::NewEvent;
+use storage::{
+    NewEvent,
+    events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData},
+};
 
 use crate::{logged::Logged, state::RoomState};
 

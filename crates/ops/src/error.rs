@@ -1,6 +1,6 @@
 //! Errors of operations.
 
-use sealing::SealError;
+use cluster::secrets::SealError;
 use std::collections::BTreeMap;
 
 use auth::PasswordError;

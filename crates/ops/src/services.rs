@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use auth::Authenticator;
+use cluster::secrets::Sealing;
 use jiff::Timestamp;
-use mail::Mailer;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::Router;
-use sealing::Sealing;
 use storage::Storage;
+use transport::mail::Mailer;
 
 use crate::{
     Subsystems,

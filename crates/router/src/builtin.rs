@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use events::EventType;
 use protocol::{Condition, IqType, Kind, PresenceType, Stanza, StanzaError, ns};
-use storage::LogDirection;
+use storage::{LogDirection, events::EventType};
 
 use crate::{Account, Flow, Router, Session, Side, Step, Verdict};
 

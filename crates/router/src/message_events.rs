@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use events::{Content, EventData, EventType, MessageData};
 use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::retraction::is_retraction};
-use storage::{LogId, NewEvent, Storage};
+use storage::{
+    LogId, NewEvent, Storage,
+    events::{Content, EventData, EventType, MessageData},
+};
 
 use crate::{
     Context, Core, Flow, Hosts, Services, Session, SessionTable, Waiting,

@@ -37,7 +37,7 @@ pub(crate) struct Encryption {
 }
 
 pub(crate) struct JsonClient {
-    client: http_client::Client,
+    client: transport::http_client::Client,
     timeout: Duration,
     encryption: Encryption,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Reply {
 impl JsonClient {
     pub(crate) fn new(network: Network, encryption: Encryption) -> Self {
         Self {
-            client: http_client::Client::new(network.tls),
+            client: transport::http_client::Client::new(network.tls),
             timeout: network.timeout,
             encryption,
         }

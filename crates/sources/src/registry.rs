@@ -8,13 +8,13 @@ use std::{
 
 use arc_swap::ArcSwap;
 use base::limits::KeyedRate;
-use http_client::TlsSource;
+use cluster::secrets::Sealing;
 use protocol::Jid;
 use router::Router;
-use sealing::Sealing;
 use storage::{Account, AccountId, ForeignDatabase, HostId, Login, SourceLink, Storage};
 use text::{Text, text};
 use tokio::sync::{RwLock, Semaphore};
+use transport::http_client::TlsSource;
 
 use crate::{
     AccountSource, Kind, Settings, SourceConfig, SourceError, logins,

@@ -8,7 +8,6 @@ use base::{
     settings::{Check, DAY, Properties, SHORT},
 };
 use futures_util::FutureExt;
-use http_client::TlsSource;
 use parking_lot::Mutex;
 use protocol::{Jid, jid::escaping};
 use rustls::{
@@ -17,6 +16,7 @@ use rustls::{
 };
 use text::{StaticText, Text, text};
 use tokio::time::{Instant, timeout};
+use transport::http_client::TlsSource;
 
 use crate::{
     AccountSource, Answer, Kind, SourceConfig, SourceError,

@@ -2,16 +2,17 @@
 
 use std::sync::{Arc, OnceLock};
 
-use events::EventData;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, Row, Sql, Transaction, args};
-use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
-use crate::login_cache::LoginCache;
 use crate::{
     AskNodes, Changed, HostId, Log, RevocationEvent, ServerClock, SourceLink, StorageError, audit_erasure,
-    deleted_accounts, pubsub, rooms,
+    db::{Db, Row, Sql, Transaction, args},
+    deleted_accounts,
+    events::EventData,
+    groups::{IS_MEMBER, MARK_GROUPS_CHANGED},
+    login_cache::LoginCache,
+    pubsub, rooms,
 };
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so

@@ -4,14 +4,15 @@
 //! the database marks the entry in the same transaction. So an entry without an outcome shows whether anything was
 //! changed.
 
-use std::time::Duration;
-use std::{pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
-use events::{EventData, EventType, OperationData};
 use jiff::Timestamp;
 
-use crate::db::{Db, Row, Sql, Transaction, args, audit_scope};
-use crate::{Cutoff, Events, LogClock, ServerClock, StorageError};
+use crate::{
+    Cutoff, Events, LogClock, ServerClock, StorageError,
+    db::{Db, Row, Sql, Transaction, args, audit_scope},
+    events::{EventData, EventType, OperationData},
+};
 
 /// An administrative action that is about to start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

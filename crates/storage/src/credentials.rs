@@ -2,12 +2,14 @@
 
 use std::fmt;
 
-use events::EventData;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Row, Sql, Transaction, Value, args};
-use crate::grants::{Extent, Holders};
-use crate::{AccountId, Accounts, PushDevice, RevocationEvent, StorageError};
+use crate::{
+    AccountId, Accounts, PushDevice, RevocationEvent, StorageError,
+    db::{Row, Sql, Transaction, Value, args},
+    events::EventData,
+    grants::{Extent, Holders},
+};
 
 /// The SCRAM keys of an account, one set per hash function.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,9 +1,12 @@
 //! Disabling, enabling and deleting hosts.
 
-use crate::db::{Transaction, args};
-use crate::grants::{Extent, Holders};
-use crate::{AccountId, HostId, Hosts, LogOwner, RevocationEvent, Roster, StorageError, audit_erasure, pubsub, rooms};
-use events::EventData;
+use crate::{
+    AccountId, HostId, Hosts, LogOwner, RevocationEvent, Roster, StorageError, audit_erasure,
+    db::{Transaction, args},
+    events::EventData,
+    grants::{Extent, Holders},
+    pubsub, rooms,
+};
 
 /// Result of a change to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

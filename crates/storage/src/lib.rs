@@ -26,6 +26,7 @@
 //! | journal of changes to data that servers cache | `journal` |
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
+//! | event types and filters | `events/` |
 
 mod access;
 mod account_list;
@@ -55,6 +56,7 @@ mod devices;
 mod dismissed_warnings;
 mod error;
 mod event_log;
+pub mod events;
 mod failed_logins;
 mod files;
 mod foreign;

@@ -1,15 +1,16 @@
 //! Creation of accounts, with a check for look-alike names.
 
-use events::EventData;
 use jiff::Timestamp;
 use text::StaticText;
 
-use crate::db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key};
-use crate::invitations::{Admission, admit};
-use crate::lookalikes::{add_missing_skeletons, find_lookalike, skeleton};
 use crate::{
     AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,
-    RegistrationLimit, SourceLink, StorageError, account_origins, registrations,
+    RegistrationLimit, SourceLink, StorageError, account_origins,
+    db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key},
+    events::EventData,
+    invitations::{Admission, admit},
+    lookalikes::{add_missing_skeletons, find_lookalike, skeleton},
+    registrations,
 };
 
 /// An account to be created.

@@ -2,14 +2,16 @@
 
 use std::collections::{HashMap, HashSet};
 
-use events::EventData;
 use jiff::Timestamp;
 
-use crate::db::{Transaction, args, many};
-use crate::invitations::reserved_names;
-use crate::lookalikes::skeleton;
-use crate::new_account::{INSERT, lock_names};
-use crate::{AccountId, Accounts, HostId, Lookalikes, NewAccount, NewAccountData, StorageError, account_origins};
+use crate::{
+    AccountId, Accounts, HostId, Lookalikes, NewAccount, NewAccountData, StorageError, account_origins,
+    db::{Transaction, args, many},
+    events::EventData,
+    invitations::reserved_names,
+    lookalikes::skeleton,
+    new_account::{INSERT, lock_names},
+};
 
 impl Accounts {
     /// Creates accounts of one host in one transaction. Returns the id of each account. `None` if an account was not

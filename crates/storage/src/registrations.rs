@@ -3,16 +3,20 @@
 //! The quota is counted here, so that it holds for all nodes and after a restart. A row outlives its account for an
 //! hour. Otherwise a bot could delete one account to make room for the next.
 
-use std::net::{IpAddr, Ipv6Addr};
-use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::{
+    net::{IpAddr, Ipv6Addr},
+    ops::RangeInclusive,
+    time::Duration,
+};
 
-use events::EventData;
 use jiff::Timestamp;
 
-use crate::db::{Reader, Row, Sql, Transaction, args};
-use crate::deleted_accounts::is_name_reserved;
-use crate::{AccountId, AccountOrigin, Accounts, Creation, Cutoff, HostId, Lock, NewAccount, OriginKind, StorageError};
+use crate::{
+    AccountId, AccountOrigin, Accounts, Creation, Cutoff, HostId, Lock, NewAccount, OriginKind, StorageError,
+    db::{Reader, Row, Sql, Transaction, args},
+    deleted_accounts::is_name_reserved,
+    events::EventData,
+};
 
 /// Time for which a registration counts against the quota: one hour.
 const QUOTA_TIME: Duration = Duration::from_hours(1);

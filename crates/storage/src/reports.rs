@@ -1,9 +1,11 @@
 //! XEP-0377: Spam Reporting. Reports of spam and abuse, which users send when they block an address.
 
-use events::{EventData, EventType, ReportData};
+use crate::events::{EventData, EventType, ReportData};
 
-use crate::db::{Db, Row, args};
-use crate::{AccountId, Events, LogId, StorageError};
+use crate::{
+    AccountId, Events, LogId, StorageError,
+    db::{Db, Row, args},
+};
 
 /// The reports of all accounts.
 #[derive(Clone)]

@@ -1,15 +1,16 @@
 //! Accounts that belong to a source of accounts, such as an LDAP directory.
 
-use events::EventData;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{COLUMNS, mark_groups_changed, select};
-use crate::db::{Row, Sql, Transaction, args};
-use crate::grants::{Extent, Holders};
-use crate::roster_row::columns;
 use crate::{
-    Account, AccountId, Accounts, HostId, Lock, NewAccountData, RevocationEvent, RosterItem, StorageError, Subscription,
+    Account, AccountId, Accounts, HostId, Lock, NewAccountData, RevocationEvent, RosterItem, StorageError,
+    Subscription,
+    accounts::{COLUMNS, mark_groups_changed, select},
+    db::{Row, Sql, Transaction, args},
+    events::EventData,
+    grants::{Extent, Holders},
+    roster_row::columns,
 };
 
 /// The tie between an account and the sources of its host.

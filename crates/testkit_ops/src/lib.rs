@@ -7,6 +7,7 @@ use auth::Authenticator;
 use backup::ServerFiles;
 use base::settings::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
+use cluster::secrets::{KeyId, KeyStore, Sealing, SecretKey};
 use logins::Logins;
 use ops::{
     Role, Services, Subsystems,
@@ -25,7 +26,6 @@ use ops::{
 };
 use parking_lot::Mutex;
 use router::Router;
-use sealing::{KeyId, KeyStore, Sealing, SecretKey};
 use storage::Storage;
 use text::{StaticText, Text};
 use transport::PublicUrl;
@@ -117,7 +117,7 @@ impl Parts {
         );
         let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         let files = testkit::uploads::Uploads::new(&storage).files;
-        let mailer = mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
+        let mailer = transport::mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {
             subsystems: Subsystems::default()
                 .with(Arc::new(import::server::RunningImport::default()))

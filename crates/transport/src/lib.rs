@@ -13,8 +13,10 @@
 //! ```
 
 mod connection_limiter;
+pub mod http_client;
 mod io;
 mod listener;
+pub mod mail;
 mod network;
 mod plain;
 mod public_address;

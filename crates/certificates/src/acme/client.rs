@@ -29,7 +29,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 /// HTTPS client. Clones share the last `Retry-After`.
 #[derive(Clone)]
 pub(super) struct Client {
-    http: http_client::Client,
+    http: transport::http_client::Client,
     /// `Retry-After` of the last response, if that was an error.
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
@@ -39,7 +39,7 @@ type Outcome<T> = Result<T, Error>;
 impl Client {
     pub(super) fn new(tls: Arc<ClientConfig>) -> Self {
         Self {
-            http: http_client::Client::new(Arc::new(move || Ok(Arc::clone(&tls)))),
+            http: transport::http_client::Client::new(Arc::new(move || Ok(Arc::clone(&tls)))),
             retry_after: Arc::default(),
         }
     }

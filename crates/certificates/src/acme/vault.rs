@@ -1,8 +1,8 @@
 //! Secrets that all servers share: private keys of certificates, and accounts at certificate authorities. They are
 //! encrypted in the database.
 
+use cluster::secrets::{SealError, Sealing};
 use ops::{OpsError, Services, accounts::Password};
-use sealing::{SealError, Sealing};
 use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
 use text::text;
 

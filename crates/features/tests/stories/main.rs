@@ -23,6 +23,7 @@ mod order;
 mod other_servers;
 mod presence;
 mod privacy_lists;
+mod proxy65;
 mod push;
 mod push_devices;
 mod registration;

@@ -15,7 +15,7 @@ use object_store::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]
-pub(super) struct Client(pub(super) http_client::Client);
+pub(super) struct Client(pub(super) transport::http_client::Client);
 
 impl HttpConnector for Client {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
@@ -28,9 +28,9 @@ impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = self.0.send(request, REQUEST_TIMEOUT).await.map_err(|error| {
             let kind = match error {
-                http_client::Error::Connect { .. } => HttpErrorKind::Connect,
-                http_client::Error::Timeout { .. } => HttpErrorKind::Timeout,
-                http_client::Error::Response { .. } => HttpErrorKind::Request,
+                transport::http_client::Error::Connect { .. } => HttpErrorKind::Connect,
+                transport::http_client::Error::Timeout { .. } => HttpErrorKind::Timeout,
+                transport::http_client::Error::Response { .. } => HttpErrorKind::Request,
             };
             HttpError::new(kind, error)
         })?;

@@ -184,7 +184,7 @@ fn s3_client(settings: &S3Settings, tls: &TlsSource) -> object_store::Result<obj
         // Not every server can delete several objects at once, and that is not needed here.
         .with_disable_bulk_delete(true)
         .with_retry(retry)
-        .with_http_connector(http::Client(http_client::Client::new(Arc::clone(tls))));
+        .with_http_connector(http::Client(transport::http_client::Client::new(Arc::clone(tls))));
     if !settings.endpoint.is_empty() {
         builder = builder.with_endpoint(&settings.endpoint);
     }

@@ -25,7 +25,7 @@ use router::Router;
 use crate::node_metrics::NodeMetrics;
 use base::logging::Logs;
 use certificates::CertificateManager;
-use sealing::KeyFile;
+use cluster::secrets::KeyFile;
 
 /// Registers the handlers for administrative requests.
 pub(crate) fn register(

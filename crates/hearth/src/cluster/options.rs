@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
 
 use cluster::Options;
 
-use config::{Config, DataDir};
+use crate::config::{Config, DataDir};
 
 /// Creates the options from the configuration and the data directory.
 pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Options> {

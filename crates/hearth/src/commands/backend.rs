@@ -9,7 +9,6 @@ use backup::LocalFiles;
 use base::settings::Current;
 use certificates::CertificateManager;
 use cli::Connection;
-use config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url};
 use nix::unistd::Uid;
 use ops::{
     cluster::NoCluster,
@@ -23,6 +22,7 @@ use tokio_util::task::TaskTracker;
 
 use super::owner_process::OwnerProcess;
 use crate::{
+    config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url},
     control::local,
     links::{Links, WebAddresses},
     wiring,

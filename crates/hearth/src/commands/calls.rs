@@ -10,13 +10,14 @@ use anyhow::{Context as _, ensure};
 use base::settings::Value;
 use clap::{Args, Subcommand};
 use cli::{Client, Failure};
-use config::{Configuration, DataDir};
 use data_encoding::HEXLOWER;
 use diagnostics::coturn::{self, ConfigFile, Machine, PortRange, Relay};
 use ops::properties::{SetProperty, ShowProperty};
 use protocol::xep::external_services::{ExternalService, ServiceKind, Transport};
 use serde_json::json;
 use tokio::process::Command;
+
+use crate::config::{Configuration, DataDir};
 
 const SECRET: &str = "external_services.secret";
 const SERVERS: &str = "external_services.servers";

@@ -1,7 +1,6 @@
 //! `hearth check`: queries the running server, runs the checks and prints their findings.
 
 use cli::{Client, Connection, Failure, Output};
-use config::{Configuration, DataDir, Problems, warnings};
 use diagnostics::{Finding, Level, RunningServer, ServerStatus};
 use ops::{
     Printout,
@@ -11,7 +10,10 @@ use ops::{
 };
 use text::{StaticText, Text, text};
 
-use crate::deployment;
+use crate::{
+    config::{Configuration, DataDir, Problems, warnings},
+    deployment,
+};
 
 const CONFIGURATION: StaticText = StaticText("configuration");
 

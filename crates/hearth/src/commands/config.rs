@@ -5,7 +5,7 @@ use clap::Subcommand;
 use cli::{Failure, Output};
 
 use super::Invocation;
-use config::{ShownKey, sample, show};
+use crate::config::{ShownKey, sample, show};
 
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub(crate) enum ConfigCommand {

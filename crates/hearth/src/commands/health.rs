@@ -7,7 +7,7 @@ use cli::{Client, Failure, Output};
 use ops::server::ShowServer;
 use serde_json::json;
 
-use config::{Config, DataDir, absolute};
+use crate::config::{Config, DataDir, absolute};
 
 /// Timeout for the answer. A starting server accepts the connection, but answers only when it has started.
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -23,8 +23,9 @@ pub(crate) use backend::Backend;
 use calls::CallsCommand;
 use restore::RestoreOptions;
 
-use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
 use base::logging::Logs;
+
+use crate::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
 
 /// Hearth, an XMPP chat server.
 #[derive(Debug, Parser)]

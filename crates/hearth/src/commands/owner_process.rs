@@ -21,8 +21,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::Backend;
-use crate::control;
-use config::{Configuration, DataDir};
+use crate::{
+    config::{Configuration, DataDir},
+    control,
+};
 
 /// Environment variable that marks the second process. It is not a setting, so it does not begin with `HEARTH_`.
 const MARK: &str = "_HEARTH_OWNER_PROCESS";

@@ -6,15 +6,15 @@ use backup::{BackupError, BackupFile, LocalFiles, key_conflict, operations::reco
 use certificates::CertificateManager;
 use clap::Args;
 use cli::{Confirmation, Failure, Output};
-use config::{Configuration, DataDir, mask_url};
+use cluster::secrets::KeyStore as _;
 use nix::unistd::Uid;
 use ops::{audit::Audit, time_text};
-use sealing::KeyStore as _;
 use serde_json::json;
 use storage::{RestoreError, Storage};
 
 use super::failure;
 use crate::{
+    config::{Configuration, DataDir, mask_url},
     control::local,
     links::{Links, WebAddresses},
 };

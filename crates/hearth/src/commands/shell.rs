@@ -12,7 +12,7 @@ use clap_complete::Shell;
 use cli::Failure;
 
 use super::program;
-use config::add_flags;
+use crate::config::add_flags;
 
 /// Description in the page of the program.
 const DESCRIPTION: &str = "\

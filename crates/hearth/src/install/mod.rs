@@ -5,14 +5,17 @@ mod write;
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
-use config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url};
 use diagnostics::RunningServer;
 use logins::{CheckResults, Configured, Install, Setup, Written};
 use ops::accounts::Password;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::{deployment, listeners::Addresses};
+use crate::{
+    config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url},
+    deployment,
+    listeners::Addresses,
+};
 
 /// Implements [`Install`] for the set-up page.
 pub(crate) struct Installation {

@@ -7,9 +7,10 @@ use std::{
 };
 
 use base::settings::Value;
-use config::{is_toml, to_toml};
 use logins::Written;
 use text::{Text, text};
+
+use crate::config::{is_toml, to_toml};
 
 /// Inserts the lines at the beginning, before any table. If the file cannot be written, or would no longer be valid
 /// TOML, returns the lines for the administrator to add.

@@ -2,7 +2,7 @@
 //!
 //! | step | look in |
 //! |---|---|
-//! | data directory | `DataDir` in the crate `config` |
+//! | data directory | `DataDir` in the module `hearth::config` |
 //! | listeners | [`crate::listeners`] |
 //! | database, settings | `store` |
 //! | TLS, logins and integrations, from which the crate `assembly` builds the XMPP server | `xmpp` |
@@ -21,7 +21,6 @@ use std::sync::Arc;
 use anyhow::Context;
 use assembly::Platform;
 use base::{logging::Logs, metrics::Exporter};
-use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
 use features::UploadService;
 use logins::Setup;
 use ops::chat_page::ChatPage;
@@ -31,6 +30,7 @@ use transport::{ConnectionLimiter, ConnectionLimits};
 use web::Readiness;
 
 use crate::{
+    config::{Configuration, DataDir, DataDirLock, Sources, warnings},
     control::ControlServer,
     install::Restart,
     links::{Links, WebAddresses},

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use assembly::{ClusterHost, FailedLogins, PendingNode, Platform};
 use base::logging::Logs;
-use config::Config;
 use diagnostics::HealthMonitor;
 use ops::cluster::History;
 use transport::ConnectionLimiter;
@@ -12,6 +11,7 @@ use transport::ConnectionLimiter;
 use super::{store::Store, xmpp::Xmpp};
 use crate::{
     cluster::{self, BoshForwarding},
+    config::Config,
     node_metrics::NodeMetrics,
     waits::Waits,
 };

@@ -8,13 +8,12 @@ use assembly::Background;
 use backup::{BackupJob, BackupSettings, Keeper, LastBackup, LocalFiles};
 use base::{logging::Logs, metrics::Exporter};
 use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
-use config::{Configuration, DataDir};
+use cluster::secrets::{KeyStatus, KeyWatch};
 use diagnostics::{StoredState, self_test::SelfTester};
+use features::proxy65::Proxy;
 use logins::Setup;
 use ops::{Services, sessions::LocalSessions};
-use proxy65::Proxy;
 use rustls::ServerConfig;
-use sealing::{KeyStatus, KeyWatch};
 use tokio::{net::TcpListener, sync::Notify};
 use transport::{ConnectionLimiter, Listener};
 use web::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
@@ -22,6 +21,7 @@ use web::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
 use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
     cluster::LocalCluster,
+    config::{Configuration, DataDir},
     console::{self, LocalServer},
     failed_servers::watch_failed_servers,
     host_services::HostServices,

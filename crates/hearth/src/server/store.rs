@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use assembly::Platform;
-use ops::properties::{Pins, Properties};
-use ops::server::DatabaseSettings;
-use sealing::Sealing;
+use cluster::secrets::Sealing;
+use ops::{
+    properties::{Pins, Properties},
+    server::DatabaseSettings,
+};
 use storage::{Host, Storage};
 
-use crate::wiring;
 use base::settings::Current;
-use config::{Configuration, DataDir};
-use sealing::{KeyFile, KeyPepper};
+use cluster::secrets::{KeyFile, KeyPepper};
+
+use crate::{
+    config::{Configuration, DataDir},
+    wiring,
+};
 
 /// The data directory and the open database.
 pub(super) struct Store {

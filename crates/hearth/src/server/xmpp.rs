@@ -7,12 +7,11 @@ use assembly::{Clients, Federation, Parts, Platform, Server};
 use auth::{PepperReply, TokenPepper};
 use base::settings::Current;
 use certificates::{Authorities, CertificateManager};
-use config::Configuration;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
 use web::Bosh;
 
 use super::store::Store;
-use crate::{statistics::MessageCounts, wiring};
+use crate::{config::Configuration, statistics::MessageCounts, wiring};
 
 /// Application protocol of streams between servers with direct TLS (XEP-0368 §2.2).
 const SERVER_ALPN: &[u8] = b"xmpp-server";
@@ -126,7 +125,7 @@ impl Xmpp {
 }
 
 /// Derives the secret of dialback keys from the key for secrets. So a copy of the database cannot speak for this server.
-fn dialback_secret(pepper: sealing::KeyPepper) -> s2s::SecretSource {
+fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
     Box::new(move || {
         let pepper = pepper.clone();
         Box::pin(async move { pepper.derive("dialback").await })
@@ -148,7 +147,7 @@ fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Cert
 }
 
 /// Supplies the authenticator with the pepper derived from the encryption key.
-struct LoginPepper(sealing::KeyPepper);
+struct LoginPepper(cluster::secrets::KeyPepper);
 
 impl TokenPepper for LoginPepper {
     fn is_available(&self) -> bool {

@@ -21,6 +21,7 @@ use auth::{
     admission::{Denial, EntryPoint, Grant, Subject},
 };
 use base::limits::KeyedRate;
+use cluster::secrets::Sealing;
 use jiff::Timestamp;
 use ops::{
     Actor, OpsError, Role, Services, Subsystem,
@@ -28,7 +29,6 @@ use ops::{
     audit::{Audit, Entry},
 };
 use protocol::Jid;
-use sealing::Sealing;
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
 

@@ -84,7 +84,7 @@ impl SelfService {
             return Ok(AddressUpdate::Removed);
         }
 
-        if address.len() > RecoveryAddress::MAX_BYTES || !mail::is_mail_address(address) {
+        if address.len() > RecoveryAddress::MAX_BYTES || !transport::mail::is_mail_address(address) {
             return Err(OpsError::Field(text!("this is not an email address")));
         }
         self.require_recovery(&found).await?;

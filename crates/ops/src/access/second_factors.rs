@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use auth::totp;
-use sealing::Sealing;
+use cluster::secrets::Sealing;
 use storage::{AccountId, SecondFactor};
 
 use super::administrators::account_id;

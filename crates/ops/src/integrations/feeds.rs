@@ -3,11 +3,13 @@
 use std::{fmt::Write as _, time::Duration};
 
 use base::limits::Permit;
-use events::{Event, Filter};
 use futures_util::{StreamExt, stream};
 use integrations::Subscription;
 use serde_json::Value;
-use storage::{Integration, IntegrationKind};
+use storage::{
+    Integration, IntegrationKind,
+    events::{Event, Filter},
+};
 use tokio::time::Instant;
 
 use super::{Scope, change};

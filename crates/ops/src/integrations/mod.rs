@@ -15,11 +15,11 @@ mod room_webhooks;
 mod scopes;
 mod send;
 
-pub use events::Event;
 pub use integrations::{
     Action, Conditions, Decision, Effect, HookAnswer, HookQuestion, HookSettings, RuleSettings, Subscription,
     WebhookSettings, default_batch, default_order, default_timeout,
 };
+pub use storage::events::Event;
 
 pub use self::{
     change::{IntegrationState, SavedIntegration},

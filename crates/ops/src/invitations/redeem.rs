@@ -36,7 +36,7 @@ pub struct Invitations {
     /// Beginning of the links.
     pub public_url: Arc<PublicUrl>,
     /// Sends the notice after a password reset.
-    pub mailer: mail::Mailer,
+    pub mailer: transport::mail::Mailer,
 }
 
 /// Settings of the invitations that users make in their chat client.

@@ -24,10 +24,10 @@ use std::{
     sync::Arc,
 };
 
+use ::cluster::secrets::Sealing;
 use arc_swap::ArcSwap;
 use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
-use sealing::Sealing;
 use sources::redact_urls;
 use storage::{Audit, Scope, Storage};
 

@@ -1,6 +1,6 @@
 //! Mail: a test of its settings.
 
-use mail::MailError;
+use transport::mail::MailError;
 
 use crate::operation::prelude::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mail::Mailer;
 use tokio::time::Instant;
+use transport::mail::Mailer;
 
 /// Maximum size of the warnings that wait for the mail server. The console has those that are left out.
 const WAITING_BYTES_MAX: usize = 64 * 1024;

@@ -10,8 +10,8 @@ mod sql;
 use std::time::Duration;
 
 use base::settings::{Catalogue, Check, Definition, Values};
-use http_client::TlsSource;
 use text::{StaticText, Text, text};
+use transport::http_client::TlsSource;
 use url::Url;
 
 use crate::{AccountSource, source::CommonSettings};

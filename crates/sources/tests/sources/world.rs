@@ -15,8 +15,8 @@ use auth::{
     TokenRequest, TokenUse,
 };
 use base::settings::{Value, Values};
+use cluster::secrets::{KeyFile, KeyPepper, Sealing};
 use protocol::sasl::{hashed_token, scram};
-use sealing::{KeyFile, KeyPepper, Sealing};
 use sources::{SourceConfig, SourceReport, Sources};
 use storage::{Account, Clock, HostId, Options, Storage, SystemClock};
 use testkit::server::Server;

@@ -19,10 +19,12 @@ use std::sync::{
 };
 
 use arc_swap::ArcSwap;
-use events::{AccountData, Content, EventData, EventType, EventTypes, Filter, Subject};
 
-use crate::db::{Db, Sql, Transaction, args};
-use crate::{AccountId, LogClock, LogId, StorageError};
+use crate::{
+    AccountId, LogClock, LogId, StorageError,
+    db::{Db, Sql, Transaction, args},
+    events::{AccountData, Content, EventData, EventType, EventTypes, Filter, Subject},
+};
 
 pub use record::EventRecord;
 pub use stream::{Backlog, EventBlock};

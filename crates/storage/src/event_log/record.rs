@@ -2,10 +2,12 @@
 
 use std::fmt::Write as _;
 
-use events::{Content, EventData, EventType, Filter, Subject};
 use serde::{Deserialize, Serialize};
 
-use crate::{LogId, ServerClock};
+use crate::{
+    LogId, ServerClock,
+    events::{Content, EventData, EventType, Filter, Subject},
+};
 
 /// An event in a block.
 // Stored: never change the fields.
@@ -57,7 +59,7 @@ impl<'a> EventRecord<'a> {
         LogId::from_raw(self.id)
     }
 
-    /// The event as a subscriber gets it: an [`events::Event`] in JSON, on one line. `None` if the filter leaves it out.
+    /// The event as a subscriber gets it: an [`crate::events::Event`] in JSON, on one line. `None` if the filter leaves it out.
     #[must_use]
     pub fn to_json(&self, position: i64, filter: &Filter, clock: &ServerClock) -> Option<String> {
         let subject = Subject {

@@ -13,13 +13,15 @@ mod self_test;
 
 use std::sync::Arc;
 
-use events::{EventData, EventType, FileData};
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 use text::StaticText;
 
-use crate::db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, key};
-use crate::{AccountId, Events, HostId, ServerClock, StorageError};
+use crate::{
+    AccountId, Events, HostId, ServerClock, StorageError,
+    db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, key},
+    events::{EventData, EventType, FileData},
+};
 
 pub use pieces::PIECE_BYTES;
 pub use quota::{FileQuota, FileRoom, FileUsage};

@@ -1,8 +1,10 @@
 //! Events, their subscribers, and idempotency keys.
 
-use events::{AccountData, EventData, EventTypes, Filter};
 use jiff::Timestamp;
-use storage::{Cutoff, Events, IntegrationKind, LogDirection, NewEvent, NewIntegration, SendAttempt, StoredMessage};
+use storage::{
+    Cutoff, Events, IntegrationKind, LogDirection, NewEvent, NewIntegration, SendAttempt, StoredMessage,
+    events::{AccountData, EventData, EventTypes, Filter},
+};
 
 use crate::Fixture;
 

@@ -2,11 +2,13 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use ::mail::{Encryption, Mailer, Settings};
 use ops::{OpsError, invitations::MailPasswordLink, server::TestMail};
 use storage::RecoveryChange;
 use testkit::smtp::{mail_server, text};
-use transport::PublicUrl;
+use transport::{
+    PublicUrl,
+    mail::{Encryption, Mailer, Settings},
+};
 
 use crate::{Fixture, fixture, local, reader};
 

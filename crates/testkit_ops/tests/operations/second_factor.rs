@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use cluster::secrets::{KeyStore, SecretKey};
 use logins::{LoginError, LoginStep, Logins};
 use ops::{
     Actor, OpsError, Page, Role,
@@ -11,7 +12,6 @@ use ops::{
     },
     audit::ListAuditLog,
 };
-use sealing::{KeyStore, SecretKey};
 use storage::Clock;
 use testkit::authenticator_app::AuthenticatorApp;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use testkit_ops::MemoryKeyStore;
 
 use base::settings::{Check, Kind, Value};
+use cluster::secrets::{KeyStore, Sealing, SecretKey};
 use ops::{
     OpsError, Page,
     audit::ListAuditLog,
@@ -12,7 +13,6 @@ use ops::{
         UndoPropertyChange, UnsetProperty, ValueScope,
     },
 };
-use sealing::{KeyStore, Sealing, SecretKey};
 use storage::{Audit, NewServer, NodeStatus, Scope, ServerState};
 use text::StaticText;
 
@@ -369,7 +369,7 @@ async fn lost_key_is_replaced_only_if_no_data_and_no_server_needs_it() {
     let next = MemoryKeyStore::default();
     let missing = server(&next).find_or_create().await;
     assert!(
-        matches!(missing, Err(sealing::SealError::Key(_))),
+        matches!(missing, Err(cluster::secrets::SealError::Key(_))),
         "another server may have it"
     );
     let registry = fixture.storage.cluster();

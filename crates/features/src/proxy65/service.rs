@@ -1,0 +1,111 @@
+//! Requests of clients to the proxy.
+
+use protocol::{
+    Condition, Element, IqType, Jid, Kind, StanzaError, ns,
+    xep::{
+        bytestreams::{ProxyRequest, destination, proxy_address},
+        disco::{Identity, Info, Item, Items},
+    },
+};
+use router::{Context, Flow, Service, async_trait};
+
+use crate::proxy65::{Proxy, relay};
+
+/// Name of the service for users.
+const NAME: &str = "SOCKS5 Bytestreams";
+
+impl Proxy {
+    /// Answers a request. Some have an empty result.
+    fn answer(&self, flow: &Flow<'_>) -> Result<Option<Element>, StanzaError> {
+        let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
+        let is_set = flow.stanza.kind == Kind::Iq(IqType::Set);
+        match (payload.name(), payload.ns()) {
+            ("query", ns::DISCO_INFO) if !is_set => Ok(Some(info())),
+            ("query", ns::DISCO_ITEMS) if !is_set => Ok(Some(Items::default().to_element())),
+            ("query", ns::BYTESTREAMS) => match ProxyRequest::parse(&payload.to_element(), is_set)? {
+                ProxyRequest::Address => self.address(flow).map(Some),
+                ProxyRequest::Activate { stream, target } => self.join(flow, &stream, &target).map(|()| None),
+            },
+            _ => Err(Condition::ServiceUnavailable.into()),
+        }
+    }
+
+    fn address(&self, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+        let (proxy, host) = proxy_of_user(flow)?;
+        let settings = self.settings.load();
+        let address = match settings.address.as_str() {
+            "" => host,
+            address => address,
+        };
+        Ok(proxy_address(proxy, address, self.port))
+    }
+
+    /// Joins the connections of the sender and of another client.
+    fn join(&self, flow: &Flow<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
+        proxy_of_user(flow)?;
+        let requester = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
+        let destination = destination(stream, requester.as_str(), target);
+        let clients = self.waiting.take_both(&destination).ok_or_else(|| {
+            let text = "both clients must be connected to the proxy before";
+            StanzaError::with_text(Condition::ItemNotFound, text)
+        })?;
+        base::metrics::PROXY65_TRANSFERS.increment();
+        let transfer = relay::run(clients, self.settings.load().rate);
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(transfer));
+        Ok(())
+    }
+}
+
+/// The address of the proxy and the domain of its host, if the sender is a user of this host.
+fn proxy_of_user<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
+    let proxy = flow.stanza.to.as_ref().ok_or(Condition::BadRequest)?;
+    let host = proxy.domain().strip_prefix(Proxy::PREFIX).unwrap_or_default();
+    let is_user = flow.sender.is_some_and(|session| {
+        let account = &session.account;
+        !account.is_anonymous && account.jid.domain() == host
+    });
+    if is_user {
+        Ok((proxy, host))
+    } else {
+        let text = "only users of this server may use its proxy";
+        Err(StanzaError::with_text(Condition::Forbidden, text))
+    }
+}
+
+fn info() -> Element {
+    let info = Info {
+        node: None,
+        identities: vec![Identity::new("proxy", "bytestreams", NAME)],
+        features: [ns::DISCO_INFO, ns::DISCO_ITEMS, ns::BYTESTREAMS]
+            .map(str::to_owned)
+            .to_vec(),
+        forms: Vec::new(),
+    };
+    info.to_element()
+}
+
+#[async_trait]
+impl Service for Proxy {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        match flow.stanza.kind {
+            Kind::Iq(IqType::Get | IqType::Set) => {}
+            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
+            Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
+        }
+        let answer = self.answer(flow)?;
+        cx.send(flow.stanza.result(answer.as_ref())).await;
+        Ok(())
+    }
+
+    fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
+        if domain.strip_prefix(Self::PREFIX) != Some(host) {
+            return None;
+        }
+        Some(Item {
+            jid: Jid::from_parts(None, domain, None).ok()?,
+            node: None,
+            name: Some(NAME.to_owned()),
+        })
+    }
+}

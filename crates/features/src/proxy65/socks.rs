@@ -1,0 +1,112 @@
+//! The beginning of a SOCKS5 connection (RFC 1928), as far as clients of XMPP use it.
+
+use std::io;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+const VERSION: u8 = 5;
+const NO_AUTHENTICATION: u8 = 0;
+const NO_ACCEPTABLE_METHOD: u8 = 0xff;
+const CONNECT: u8 = 1;
+const DOMAIN_NAME: u8 = 3;
+const SUCCEEDED: u8 = 0;
+const NOT_ALLOWED: u8 = 2;
+
+/// Answers a client, and returns the destination that it asks for: the hash of a bytestream.
+///
+/// # Errors
+/// If the connection ends, or the client asks for something else.
+pub(super) async fn accept(stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send)) -> io::Result<String> {
+    let [version, count] = read(stream).await?;
+    let methods = read_bytes(stream, count).await?;
+    if version != VERSION || !methods.contains(&NO_AUTHENTICATION) {
+        stream.write_all(&[VERSION, NO_ACCEPTABLE_METHOD]).await?;
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    stream.write_all(&[VERSION, NO_AUTHENTICATION]).await?;
+
+    let [_, command, _, kind, length] = read(stream).await?;
+    let name = match (command, kind) {
+        (CONNECT, DOMAIN_NAME) => read_bytes(stream, length).await?,
+        _ => Vec::new(),
+    };
+    if !is_hash(&name) {
+        let refusal = [VERSION, NOT_ALLOWED, 0, DOMAIN_NAME, 0, 0, 0];
+        stream.write_all(&refusal).await?;
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let _port: [u8; 2] = read(stream).await?;
+    let answer: [&[u8]; 3] = [&[VERSION, SUCCEEDED, 0, DOMAIN_NAME, length], &name, &[0, 0]];
+    stream.write_all(&answer.concat()).await?;
+    Ok(String::from_utf8_lossy(&name).to_ascii_lowercase())
+}
+
+async fn read<const N: usize>(stream: &mut (impl AsyncRead + Unpin + Send)) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+async fn read_bytes(stream: &mut (impl AsyncRead + Unpin + Send), count: u8) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::from(count)];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Whether this is a SHA-1 hash in hexadecimal digits. Anything else would be a request to another computer.
+fn is_hash(name: &[u8]) -> bool {
+    name.len() == 40 && name.iter().all(u8::is_ascii_hexdigit)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::io::duplex;
+
+    use super::*;
+
+    const HASH: &str = "A9993E364706816ABA3E25717850C26C9CD0D89D";
+
+    fn request(command: u8, kind: u8, name: &str) -> Vec<u8> {
+        let length = u8::try_from(name.len()).unwrap();
+        let parts: [&[u8]; 3] = [&[5, 1, 0, 5, command, 0, kind, length], name.as_bytes(), &[0, 0]];
+        parts.concat()
+    }
+
+    /// The destination, and the last answer of the proxy.
+    async fn outcome(sent: &[u8]) -> (Option<String>, Vec<u8>) {
+        let (mut client, mut server) = duplex(1024);
+        client.write_all(sent).await.unwrap();
+        let destination = accept(&mut server).await.ok();
+        drop(server);
+        let mut answers = Vec::new();
+        client.read_to_end(&mut answers).await.unwrap();
+        (destination, answers)
+    }
+
+    #[tokio::test]
+    async fn a_client_gets_a_connection_to_a_hash() {
+        let (destination, answers) = outcome(&request(CONNECT, DOMAIN_NAME, HASH)).await;
+        assert_eq!(destination, Some(HASH.to_ascii_lowercase()));
+        let expected: [&[u8]; 3] = [&[5, 0, 5, 0, 0, 3, 40], HASH.as_bytes(), &[0, 0]];
+        assert_eq!(answers, expected.concat());
+    }
+
+    #[tokio::test]
+    async fn nobody_gets_a_connection_to_another_computer() {
+        for sent in [
+            request(CONNECT, DOMAIN_NAME, "example.org"),
+            request(CONNECT, 1, HASH),
+            request(2, DOMAIN_NAME, HASH),
+        ] {
+            let (destination, answers) = outcome(&sent).await;
+            assert_eq!(
+                (destination, &answers[..4]),
+                (None, &[5, 0, 5, NOT_ALLOWED][..]),
+                "{sent:?}"
+            );
+        }
+        let (destination, answers) = outcome(&[5, 1, 2]).await;
+        assert_eq!((destination, answers), (None, vec![5, NO_ACCEPTABLE_METHOD]));
+    }
+}

@@ -1,0 +1,36 @@
+//! A field of the configuration, with the name, description and range of its key.
+
+use base::settings::{BadValue, Kind, Slot, Value};
+use text::Translatable;
+
+use crate::config::Config;
+
+/// One field of the configuration.
+pub(super) struct Setting {
+    /// Full name, such as `c2s.tls_listen`.
+    pub(super) name: &'static str,
+    /// Description for administrators, in full sentences.
+    pub(super) doc: &'static str,
+    /// Allowed values.
+    pub(super) kind: Kind,
+    /// Accessor of the field.
+    pub(super) slot: fn(&mut Config) -> &mut dyn Slot,
+}
+
+impl Setting {
+    /// Reads the value from `settings`.
+    pub(super) fn get(&self, settings: &Config) -> Value {
+        (self.slot)(&mut settings.clone()).get()
+    }
+
+    /// Checks a value and writes it into `settings`.
+    pub(super) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
+        let value = self.kind.accept(value)?;
+        match (self.slot)(settings).set(&value) {
+            Some(()) => Ok(()),
+            None => Err(BadValue {
+                allowed: self.kind.text(),
+            }),
+        }
+    }
+}

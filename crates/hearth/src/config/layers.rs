@@ -1,0 +1,353 @@
+//! Merges the configuration from all sources: flags override the environment, which overrides the file, which overrides
+//! the defaults.
+
+use std::{
+    collections::HashMap,
+    ffi::OsString,
+    fmt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use base::settings::{Catalogue, Value, nearest};
+use storage::DatabaseKind;
+
+use super::{Config, Problem, ProblemKind, Problems, environment, file, keys::KEYS, keys::Key, problem::is_in_section};
+
+/// Sources of a configuration.
+#[derive(Debug, Clone, Default)]
+pub struct Sources {
+    /// File from `--config`; if `None`, [`super::SYSTEM_FILE`] or [`super::DEFAULT_FILE`] if one exists.
+    pub file: Option<PathBuf>,
+    /// Environment variables.
+    pub environment: Vec<(OsString, OsString)>,
+    /// Flags: key and value.
+    pub flags: Vec<(&'static str, String)>,
+}
+
+/// A configuration with the origin of each value.
+#[derive(Debug, Clone)]
+pub struct Configuration {
+    /// The values.
+    pub config: Config,
+    /// The file that was read.
+    pub file: Option<PathBuf>,
+    /// System properties that the configuration pins.
+    pub pins: Vec<Pin>,
+    /// All system properties.
+    pub catalogue: Arc<Catalogue>,
+    /// Environment variables that are no settings.
+    pub(super) unknown_variables: Vec<Problem>,
+    origins: HashMap<&'static str, Origin>,
+}
+
+/// A system property pinned by the configuration. It cannot be changed at runtime.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pin {
+    /// Name of the property.
+    pub name: String,
+    /// Its value.
+    pub value: Value,
+    /// Place that sets it.
+    pub origin: Origin,
+}
+
+/// Origin of a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Origin {
+    /// No source sets it.
+    Default,
+    /// A line of the configuration file.
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The line, from 1.
+        line: usize,
+    },
+    /// A file that cannot be read.
+    WholeFile(PathBuf),
+    /// The environment variable with this name.
+    Environment(String),
+    /// This flag.
+    Flag(String),
+}
+
+/// A setting as read, before its key and type are checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RawSetting {
+    pub name: String,
+    pub value: RawValue,
+    pub origin: Origin,
+}
+
+/// A value as read from a source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum RawValue {
+    /// From a source with types: the file.
+    Typed(Value),
+    /// From a source with text only: environment and flags.
+    Text(String),
+    /// Of a type that no setting has, such as a date; as written in the file.
+    Unsupported(String),
+}
+
+/// A configuration while its layers are being merged.
+struct Loader<'a> {
+    properties: &'a Catalogue,
+    configuration: Configuration,
+    problems: Vec<Problem>,
+}
+
+impl Sources {
+    /// Reads and merges all sources. `properties` are those that can be pinned.
+    ///
+    /// # Errors
+    /// All problems of all sources, each with its place.
+    pub fn load(&self, properties: &Catalogue) -> Result<Configuration, Problems> {
+        let mut loader = Loader::new(properties);
+        if let Some(path) = file::find(self.file.as_deref()) {
+            loader.layer(file::read(&path));
+            loader.configuration.file = Some(path);
+        }
+        loader.layer(environment::read(&self.environment));
+        loader.layer((self.flags.iter().map(flag).collect(), Vec::new()));
+        loader.finish()
+    }
+}
+
+fn flag((name, text): &(&'static str, String)) -> RawSetting {
+    let origin = Origin::Flag(super::flags::flag_of(name));
+    RawSetting {
+        name: (*name).to_owned(),
+        value: RawValue::Text(text.clone()),
+        origin,
+    }
+}
+
+impl<'a> Loader<'a> {
+    fn new(properties: &'a Catalogue) -> Self {
+        let configuration = Configuration {
+            config: Config::default(),
+            file: None,
+            pins: Vec::new(),
+            catalogue: Arc::new(properties.clone()),
+            unknown_variables: Vec::new(),
+            origins: HashMap::new(),
+        };
+        Self {
+            properties,
+            configuration,
+            problems: Vec::new(),
+        }
+    }
+
+    /// Adds a layer that overrides the earlier ones.
+    fn layer(&mut self, (given, problems): (Vec<RawSetting>, Vec<Problem>)) {
+        self.problems.extend(problems);
+        let mut names: HashMap<&'static str, String> = HashMap::new();
+        for given in given {
+            let origin = given.origin.clone();
+            let Err(kind) = self.apply(given, &mut names) else {
+                continue;
+            };
+            let is_unknown = matches!(
+                kind,
+                ProblemKind::UnknownKey { .. } | ProblemKind::UnknownProperty { .. }
+            );
+            let problems = match origin {
+                Origin::Environment(_) if is_unknown => &mut self.configuration.unknown_variables,
+                _ => &mut self.problems,
+            };
+            problems.push(Problem { origin, kind });
+        }
+    }
+
+    fn apply(&mut self, given: RawSetting, names: &mut HashMap<&'static str, String>) -> Result<(), ProblemKind> {
+        if let Some(property) = given.name.strip_prefix("properties.") {
+            let property = property.to_owned();
+            return self.pin(property, given);
+        }
+        let Some(key) = KEYS
+            .iter()
+            .find(|key| key.setting.name == given.name || key.singular == Some(&given.name))
+        else {
+            let known = KEYS.iter().map(|key| key.setting.name);
+            let nearest = key_in_section(&given.name).or_else(|| nearest(&given.name, known));
+            return Err(ProblemKind::UnknownKey {
+                nearest: nearest.map(str::to_owned),
+                name: given.name,
+            });
+        };
+        if let (Some(other), Some(singular)) = (names.insert(key.setting.name, given.name.clone()), key.singular)
+            && other != given.name
+        {
+            return Err(ProblemKind::Twice {
+                name: key.setting.name,
+                singular,
+            });
+        }
+        set(key, &mut self.configuration.config, &given)?;
+        self.configuration.origins.insert(key.setting.name, given.origin);
+        Ok(())
+    }
+
+    fn pin(&mut self, name: String, given: RawSetting) -> Result<(), ProblemKind> {
+        let Some(definition) = self.properties.find(&name) else {
+            let nearest = nearest(&name, self.properties.names()).map(str::to_owned);
+            return Err(ProblemKind::UnknownProperty { name, nearest });
+        };
+        let bad = |value: String| ProblemKind::BadValue {
+            value: if base::settings::is_secret_name(&name) {
+                "****".to_owned()
+            } else {
+                value
+            },
+            name: name.clone(),
+            allowed: definition.kind.to_string(),
+        };
+        let value = match &given.value {
+            RawValue::Typed(value) => definition.kind.accept(value.clone()).map_err(|_| bad(to_toml(value))),
+            RawValue::Text(text) => definition.kind.parse(text).map_err(|_| bad(format!("{text:?}"))),
+            RawValue::Unsupported(text) => Err(bad(text.clone())),
+        }?;
+        self.configuration.pins.retain(|pin| pin.name != name);
+        self.configuration.pins.push(Pin {
+            name,
+            value,
+            origin: given.origin,
+        });
+        Ok(())
+    }
+
+    /// Checks rules that concern several keys, and completes the defaults.
+    fn finish(mut self) -> Result<Configuration, Problems> {
+        let config = &self.configuration.config;
+        let mut problems = Vec::new();
+        match (&config.tls.certificate, &config.tls.key) {
+            (Some(_), None) => problems.push((
+                "tls.certificate",
+                ProblemKind::WithoutPartner {
+                    name: "tls.certificate",
+                    missing: "tls.key",
+                },
+            )),
+            (None, Some(_)) => problems.push((
+                "tls.key",
+                ProblemKind::WithoutPartner {
+                    name: "tls.key",
+                    missing: "tls.certificate",
+                },
+            )),
+            _ => {}
+        }
+        if config.domains.is_empty() {
+            problems.push(("domains", ProblemKind::Empty { name: "domains" }));
+        }
+        for (name, kind) in problems {
+            self.problems.push(Problem {
+                origin: self.configuration.origin(name).clone(),
+                kind,
+            });
+        }
+        self.configuration.resolve_paths();
+        self.configuration.config.complete();
+        self.problems.extend(self.configuration.impossible_pins());
+        if self.problems.is_empty() {
+            Ok(self.configuration)
+        } else {
+            Err(Problems(self.problems))
+        }
+    }
+}
+
+/// The key that this name is, in a section where it does not belong.
+fn key_in_section(name: &str) -> Option<&'static str> {
+    let mut keys = KEYS
+        .iter()
+        .flat_map(|key| key.singular.into_iter().chain([key.setting.name]));
+    keys.find(|key| is_in_section(name, key))
+}
+
+fn set(key: &Key, config: &mut Config, given: &RawSetting) -> Result<(), ProblemKind> {
+    let kind = key.setting.kind;
+    let bad = |value: String| {
+        let name = given.name.clone();
+        ProblemKind::BadValue {
+            name,
+            value: key.masked(&value),
+            allowed: kind.to_string(),
+        }
+    };
+    let value = match &given.value {
+        // A single value is allowed instead of a list: `listen = "127.0.0.1:5222"`, `domain = "localhost"`.
+        RawValue::Typed(Value::Text(text)) if matches!(kind, base::settings::Kind::List(_)) => {
+            Value::List(vec![text.clone()])
+        }
+        RawValue::Typed(value) => value.clone(),
+        RawValue::Text(text) => kind.parse(text).map_err(|_| bad(format!("{text:?}")))?,
+        RawValue::Unsupported(text) => return Err(bad(text.clone())),
+    };
+    key.setting.set(config, value.clone()).map_err(|_| bad(to_toml(&value)))
+}
+
+/// The value in TOML syntax.
+pub fn to_toml(value: &Value) -> String {
+    match value {
+        Value::Text(text) => format!("{text:?}"),
+        Value::List(texts) => format!("{texts:?}"),
+        other => other.to_string(),
+    }
+}
+
+impl Configuration {
+    /// Makes relative paths relative to the configuration file, so that every command finds the same files from any
+    /// directory. Paths from the environment and from flags are relative to the current directory.
+    fn resolve_paths(&mut self) {
+        let Some(directory) = self.file.as_deref().and_then(Path::parent) else {
+            return;
+        };
+        let origins = &self.origins;
+        let is_given_elsewhere =
+            |name: &str| matches!(origins.get(name), Some(Origin::Environment(_) | Origin::Flag(_)));
+        for (name, path) in self.config.paths() {
+            if !is_given_elsewhere(name) {
+                *path = directory.join(&*path);
+            }
+        }
+        if !is_given_elsewhere("database.url") {
+            self.config.database.resolve(directory);
+        }
+    }
+
+    /// Pinned properties that are not possible with this database.
+    fn impossible_pins(&self) -> impl Iterator<Item = Problem> {
+        let database = DatabaseKind::of(&self.config.database.url);
+        self.pins.iter().filter_map(move |pin| {
+            let why = ops::cluster::unsupported_value(&pin.name, &pin.value, database?)?;
+            let kind = ProblemKind::Impossible {
+                name: pin.name.clone(),
+                value: to_toml(&pin.value),
+                why,
+            };
+            let origin = pin.origin.clone();
+            Some(Problem { origin, kind })
+        })
+    }
+
+    /// Origin of the value of a key.
+    pub fn origin(&self, name: &str) -> &Origin {
+        self.origins.get(name).unwrap_or(&Origin::Default)
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Default => f.write_str("default"),
+            Self::File { path, line } => write!(f, "{}:{line}", path.display()),
+            Self::WholeFile(path) => write!(f, "{}", path.display()),
+            Self::Environment(variable) => f.write_str(variable),
+            Self::Flag(flag) => f.write_str(flag),
+        }
+    }
+}

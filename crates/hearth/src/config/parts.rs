@@ -1,0 +1,99 @@
+//! The parts that a configuration selects: the database, the key for secrets, and pinned properties.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use base::settings::Live;
+use certificates::Origins;
+use cluster::{
+    link::LinkSettings,
+    secrets::{KeyFile, Sealing},
+};
+use ops::properties::{Pinned, Pins, Properties};
+use storage::Storage;
+
+use crate::config::{Config, Configuration, DataDir, Origin};
+
+impl Config {
+    /// Options for opening the database.
+    #[must_use]
+    pub fn storage_options(&self) -> storage::Options {
+        storage::Options {
+            max_connections: self.database.max_connections,
+            ..storage::Options::new(&self.database.url)
+        }
+    }
+
+    /// Addresses for links to other cluster nodes.
+    #[must_use]
+    pub fn link_settings(&self) -> LinkSettings {
+        LinkSettings {
+            ports: self.cluster.ports.0.clone(),
+            interfaces: self.cluster.interfaces.clone(),
+            name: self.node_name.clone(),
+            ..LinkSettings::default()
+        }
+    }
+
+    /// The place of the key for secrets.
+    #[must_use]
+    pub fn key_file(&self) -> KeyFile {
+        let path = self
+            .secret
+            .file
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("secret.key"));
+        KeyFile::new(self.secret.key.as_deref(), path)
+    }
+}
+
+impl Configuration {
+    /// The system properties with the pins of this configuration, and a handle to replace those pins on reload.
+    #[must_use]
+    pub fn properties(&self, storage: &Storage, sealing: &Sealing) -> (Properties, Live<Pins>) {
+        let (catalogue, pins) = (
+            Arc::clone(&self.catalogue),
+            Arc::new(ArcSwap::from_pointee(self.pinned())),
+        );
+        let node = self.config.node_name.clone();
+        (
+            Properties::new(storage.clone(), sealing.clone(), catalogue, Arc::clone(&pins), node),
+            pins,
+        )
+    }
+
+    /// Locations of this server's certificates.
+    #[must_use]
+    pub fn certificate_origins(&self) -> Origins {
+        Origins {
+            tls: self.config.tls.clone(),
+            by: self.origin("tls.certificate").to_string(),
+            folder: DataDir::new(&self.config.data_dir).certificates(),
+        }
+    }
+
+    /// The properties that this configuration pins.
+    #[must_use]
+    pub fn pinned(&self) -> Pins {
+        let pins = self.pins.iter().cloned();
+        pins.map(|pin| {
+            (
+                pin.name,
+                Pinned {
+                    value: pin.value,
+                    by: pin.origin.to_string(),
+                },
+            )
+        })
+        .collect()
+    }
+
+    /// Explicitly configured hosts that are not among `hosts`.
+    pub fn missing_hosts<'a>(&'a self, hosts: &'a [String]) -> impl Iterator<Item = &'a str> {
+        let is_default = *self.origin("domains") == Origin::Default;
+        let domains = self.config.domains.iter();
+        domains
+            .filter(move |domain| !is_default && !hosts.contains(domain))
+            .map(String::as_str)
+    }
+}

@@ -1,0 +1,127 @@
+//! The choice of events for one subscriber.
+
+use std::collections::HashSet;
+
+use crate::events::EventType;
+
+/// A set of types of events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct EventTypes(pub u64);
+
+/// What a filter looks at. Texts that an event lacks are empty.
+#[derive(Debug, Clone, Copy)]
+pub struct Subject<'a> {
+    /// Type of the event.
+    pub kind: EventType,
+    /// The hosts whose administrators may know of it.
+    pub hosts: [&'a str; 2],
+    /// Bare JIDs that it is about.
+    pub addresses: [&'a str; 2],
+}
+
+/// The events that one subscriber gets.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Filter {
+    /// Their types.
+    pub types: EventTypes,
+    /// Their host. `None`: all hosts, and the events of the server.
+    pub host: Option<String>,
+    /// Bare JIDs and domains, of which an event must have one. Empty: any.
+    pub addresses: HashSet<String>,
+    /// Whether the subscriber gets the contents of messages.
+    pub with_texts: bool,
+}
+
+impl EventTypes {
+    /// The types that a pattern names: one (`room.created`), those of a subject (`room.*`), or all (`*`).
+    #[must_use]
+    pub fn matching(pattern: &str) -> Self {
+        let prefix = pattern
+            .strip_suffix('*')
+            .filter(|it| it.is_empty() || it.ends_with('.'));
+        let is_named = |name: &str| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix));
+        let types = EventType::ALL.iter().filter(|kind| is_named(kind.name()));
+        Self(types.fold(0, |all, kind| all | 1 << *kind as u32))
+    }
+
+    /// The set without the types that reveal who writes to whom.
+    #[must_use]
+    pub fn without_messages(self) -> Self {
+        Self(self.0 & !(Self::matching("message.*").0 | Self::matching("room.message").0))
+    }
+
+    /// Whether the set has this type.
+    #[must_use]
+    pub fn contains(self, kind: EventType) -> bool {
+        self.0 & 1 << kind as u32 != 0
+    }
+}
+
+impl FromIterator<Self> for EventTypes {
+    fn from_iter<I: IntoIterator<Item = Self>>(sets: I) -> Self {
+        Self(sets.into_iter().fold(0, |all, set| all | set.0))
+    }
+}
+
+impl Filter {
+    /// Whether the subscriber gets an event.
+    #[must_use]
+    pub fn matches(&self, subject: &Subject<'_>) -> bool {
+        let is_listed = |jid: &str| {
+            let domain = jid.split_once('@').map_or(jid, |(_, domain)| domain);
+            self.addresses.contains(jid) || self.addresses.contains(domain)
+        };
+        self.types.contains(subject.kind)
+            && self.host.as_deref().is_none_or(|host| subject.hosts.contains(&host))
+            && (self.addresses.is_empty() || subject.addresses.into_iter().any(is_listed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_name_one_type_a_subject_or_all() {
+        for (pattern, count) in [
+            ("message.sent", 1),
+            ("message.*", 2),
+            ("*", EventType::ALL.len()),
+            ("message", 0),
+            ("mess*", 0),
+            ("", 0),
+        ] {
+            assert_eq!(
+                EventTypes::matching(pattern).0.count_ones() as usize,
+                count,
+                "{pattern}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_filter_needs_type_host_and_address() {
+        let subject = Subject {
+            kind: EventType::MessageSent,
+            hosts: ["a.example", ""],
+            addresses: ["ann@a.example", "bob@b.example"],
+        };
+        for (pattern, host, address, is_match) in [
+            ("message.*", None, None, true),
+            ("room.*", None, None, false),
+            ("*", Some("a.example"), None, true),
+            ("*", Some("b.example"), None, false),
+            ("*", None, Some("bob@b.example"), true),
+            ("*", None, Some("b.example"), true),
+            ("*", None, Some("eve@b.example"), false),
+        ] {
+            let filter = Filter {
+                types: EventTypes::matching(pattern),
+                host: host.map(str::to_owned),
+                addresses: address.map(str::to_owned).into_iter().collect(),
+                with_texts: false,
+            };
+            assert_eq!(filter.matches(&subject), is_match, "{filter:?}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The form of a mail (RFC 5322): plain text from a program.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use jiff::{Timestamp, fmt::rfc2822::DateTimePrinter};
+use lettre::Address;
+
+/// Maximum number of characters in a line of base64 (RFC 2045 §6.8).
+const LINE_CHARS_MAX: usize = 76;
+
+/// Writes a mail. The subject is a constant in ASCII, so nobody can add headers with it.
+pub(super) fn write(sender: &Address, to: &[Address], subject: &'static str, body: &str) -> String {
+    let to: Vec<String> = to.iter().map(ToString::to_string).collect();
+    // It fails only for years before 0.
+    let date = DateTimePrinter::new().timestamp_to_string(&Timestamp::now());
+    let headers = [
+        ("From", sender.to_string()),
+        ("To", to.join(",\r\n ")),
+        ("Subject", subject.to_owned()),
+        ("Date", date.unwrap_or_default()),
+        (
+            "Message-ID",
+            format!("<{}@{}>", base::random::hex_id(), sender.domain()),
+        ),
+        // RFC 3834: programs do not answer it.
+        ("Auto-Submitted", "auto-generated".to_owned()),
+        ("MIME-Version", "1.0".to_owned()),
+        ("Content-Type", "text/plain; charset=utf-8".to_owned()),
+        ("Content-Transfer-Encoding", "base64".to_owned()),
+    ];
+    let mut mail: String = headers.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+    mail.push_str("\r\n");
+    let encoded = STANDARD.encode(body.replace('\n', "\r\n"));
+    let mut rest = encoded.as_str();
+    while !rest.is_empty() {
+        let (line, after) = rest.split_at(rest.len().min(LINE_CHARS_MAX));
+        mail.push_str(line);
+        mail.push_str("\r\n");
+        rest = after;
+    }
+    mail
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_mail_has_short_lines_whatever_its_text() {
+        let address: Address = "juliet@example.org".parse().unwrap();
+        let body = "Zoë\n.\n".repeat(50);
+        let mail = write(&address, &[address.clone(), address.clone()], "Test", &body);
+        assert!(mail.is_ascii() && mail.lines().all(|line| line.len() <= 78), "{mail}");
+        let (headers, encoded) = mail.split_once("\r\n\r\n").unwrap();
+        assert!(headers.contains("To: juliet@example.org,\r\n juliet@example.org\r\nSubject: Test\r\nDate: "));
+        let decoded = STANDARD.decode(encoded.replace("\r\n", "")).unwrap();
+        assert_eq!(String::from_utf8(decoded).unwrap(), body.replace('\n', "\r\n"));
+    }
+}
