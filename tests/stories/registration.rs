@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use auth_backends::{AccountSource, Answer, SourceError, Sources};
 use cluster::secrets::{NoKeyStore, Sealing};
 use protocol::{Jid, ns};
-use sources::{AccountSource, Answer, SourceError, Sources};
 use testkit::{
     client::Connect,
     server::{HOST, PASSWORD, Server, Setup},

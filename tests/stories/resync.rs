@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use auth::DeviceSecret;
+use http_server::HttpSettings;
 use protocol::Jid;
 use router::Session;
 use storage::{Credentials, DevicePassword, Lock};
@@ -16,7 +17,6 @@ use testkit::{
     wire::DEADLINE,
 };
 use tokio::time::{sleep, timeout};
-use web::HttpSettings;
 
 use crate::web_clients::{listen, log_in};
 

@@ -1,5 +1,6 @@
 //! XEP-0133 §4.1, §4.7: adding an account, and changing its password.
 
+use i18n::counted;
 use ops::{
     OpsError,
     accounts::{AddAccount, SetPassword, SetVcard, VcardFields},
@@ -8,7 +9,6 @@ use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
 };
-use text::counted;
 
 use super::{
     Caller,

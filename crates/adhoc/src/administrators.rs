@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use i18n::text;
 use ops::{
     OpsError,
     access::{GrantRole, ListAdministrators, RevokeRole, RoleName},
@@ -10,7 +11,6 @@ use protocol::{
     Jid,
     xep::data_forms::{Field, FieldKind, Form},
 };
-use text::text;
 
 use super::{
     Caller,

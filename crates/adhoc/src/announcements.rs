@@ -1,8 +1,8 @@
 //! XEP-0133 §4.23: a message to all users of the host who are online.
 
+use i18n::counted;
 use ops::{OpsError, sessions::Announce};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
-use text::counted;
 
 use super::{
     Caller,

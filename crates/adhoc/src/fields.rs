@@ -1,5 +1,6 @@
 //! Form fields of XEP-0133, and reading their values.
 
+use i18n::text;
 use ops::{OpsError, accounts::Password, sessions::Silent};
 use protocol::{
     ns,
@@ -8,7 +9,6 @@ use protocol::{
         data_forms::{Field, FieldKind, Form, FormKind},
     },
 };
-use text::text;
 
 use super::table::Report;
 

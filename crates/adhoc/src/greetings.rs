@@ -1,11 +1,11 @@
 //! XEP-0133 §4.24–4.28: the message of the day, and the welcome message. Both are system properties.
 
+use i18n::text;
 use ops::{
     OpsError,
     properties::{SetProperty, ShowProperty, UnsetProperty, ValueScope},
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form};
-use text::text;
 
 use super::{
     Caller,

@@ -1,6 +1,7 @@
 //! Adding and removing group members, by administrators of the server or the group. XEP-0133 has no commands for this;
 //! the nodes and fields are those of Openfire, which clients know.
 
+use i18n::text;
 use ops::{
     Actor, OpsError, PAGE_MAX, Page, Role,
     groups::{AddMembers, ListGroups, RemoveMember},
@@ -9,7 +10,6 @@ use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
 };
-use text::text;
 
 use super::{
     Caller,

@@ -1,5 +1,6 @@
 //! XEP-0401: links for new contacts, which every user can make, and for new accounts, which need an administrator.
 
+use i18n::text;
 use ops::{
     Actor, OpsError,
     invitations::{CreateInvitation, CreatedInvitation, InviteContact},
@@ -11,7 +12,6 @@ use protocol::{
         datetime,
     },
 };
-use text::text;
 
 use super::{Caller, fields::last, table::Report};
 

@@ -1,6 +1,7 @@
 //! XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19: data, numbers and lists of accounts. Those of online users are in
 //! `online`.
 
+use i18n::text;
 use ops::{
     OpsError, Page,
     accounts::{CountAccounts, CountLockedAccounts, ListAccounts, ListLockedAccounts, ShowAccount},
@@ -11,7 +12,6 @@ use protocol::xep::{
     data_forms::{Field, FieldKind, Form},
     datetime,
 };
-use text::text;
 
 use super::{
     Caller,

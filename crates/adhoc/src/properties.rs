@@ -1,11 +1,11 @@
 //! Setting a system property, in two steps: the name, then the value.
 
+use i18n::text;
 use ops::{
     OpsError,
     properties::{ListProperties, Property, SetProperty, ShowProperty},
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
-use text::text;
 
 use super::{Caller, table::Report};
 

@@ -1,13 +1,13 @@
 //! Creating and deleting chat rooms. XEP-0133 has no commands for this; the first one has the node and the fields of
 //! Openfire, which clients know.
 
+use i18n::text;
 use ops::{
     OpsError,
     rooms::{CreateRoom, DestroyRoom, ListRoomDomains},
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 use std::collections::BTreeMap;
-use text::text;
 
 use super::{
     Caller,

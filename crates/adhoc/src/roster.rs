@@ -1,5 +1,6 @@
 //! XEP-0133 §4.8: the roster of a user.
 
+use i18n::text;
 use ops::{
     OpsError, PAGE_MAX, Page,
     accounts::{Contact, ContactPage, ListContacts},
@@ -11,7 +12,6 @@ use protocol::{
         data_forms::{Field, FieldKind, Form},
     },
 };
-use text::text;
 
 use super::{
     Caller,

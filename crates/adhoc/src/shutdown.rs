@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use i18n::text;
 use ops::{
     OpsError,
     cluster::{AfterDrain, DrainNode, RestartNode, ShowCluster},
     sessions::Announce,
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form};
-use text::text;
 
 use super::{
     Caller,

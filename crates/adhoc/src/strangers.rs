@@ -1,11 +1,11 @@
 //! Commands of every user: the policy for messages of strangers, and the messages that are held.
 
+use i18n::{counted, text};
 use ops::{
     OpsError, StrangerPolicy,
     accounts::{Held, HeldMessage, parse_stranger_policy},
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
-use text::{counted, text};
 
 use super::{Caller, fields::last, table::Report};
 

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use i18n::counted;
 use ops::{
     Needs, Operation, OpsError,
     abuse::BlockAll,
@@ -19,7 +20,6 @@ use ops::{
 };
 use protocol::xep::{commands::Note, data_forms::Form};
 use router::BoxFuture;
-use text::counted;
 
 use super::{
     Caller, accounts, administrators, announcements, domains,

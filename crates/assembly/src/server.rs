@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use auth::Authenticator;
 use base::settings::{Current, Live};
 use cluster::ClusteredCache;
-use features::RoomArchives;
+use im::RoomArchives;
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
 use router::{Feature, Router};
 use storage::{Host, Storage};
@@ -23,7 +23,7 @@ pub struct Server {
     /// The clustered cache.
     pub cache: ClusteredCache,
     /// Settings of the features.
-    pub feature_settings: features::LiveSettings,
+    pub feature_settings: im::LiveSettings,
     pub(crate) rooms: Option<Rooms>,
     pub(crate) clients: Option<Arc<c2s::Server>>,
     pub(crate) remote_servers: Option<Arc<s2s::Server>>,
@@ -37,7 +37,7 @@ pub struct Parts {
     /// Initial settings of the router.
     pub router: router::Settings,
     /// Settings of the features.
-    pub features: features::LiveSettings,
+    pub features: im::LiveSettings,
     /// Features that run after the built-in ones.
     pub extra_features: Vec<Arc<dyn Feature>>,
     /// Webhooks and policy hooks. They run after the extra features and the rooms.
@@ -96,7 +96,7 @@ impl Server {
             None => None,
         };
 
-        let mut features = features::all(&parts.features, &authenticator);
+        let mut features = im::all(&parts.features, &authenticator);
         features.extend(parts.extra_features);
         if let Some(rooms) = &rooms {
             rooms.set_archive(Arc::new(RoomArchives::new(&parts.features)));
@@ -107,7 +107,7 @@ impl Server {
             features.push(component::PrivilegedPresence::new(settings));
         }
 
-        let router = features::build_router(storage, hosts, features, parts.router);
+        let router = im::build_router(storage, hosts, features, parts.router);
         router.refresh_sharing().await.context("the groups cannot be read")?;
         if let Some(properties) = &parts.properties {
             let router = Arc::clone(&router);

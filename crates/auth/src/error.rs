@@ -1,8 +1,8 @@
 //! Errors of setting a password.
 
+use i18n::{Text, Translatable, text};
 use protocol::sasl::BadPassword;
 use storage::StorageError;
-use text::{Text, Translatable, text};
 
 /// A password could not be set.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -47,4 +47,4 @@ impl Translatable for PasswordError {
     }
 }
 
-text::impl_display!(PasswordError);
+i18n::impl_display!(PasswordError);

@@ -13,12 +13,12 @@ use base::{
     limits::{Bound, Limit, Unit},
     settings::Properties,
 };
+use i18n::{Text, Translatable, text};
 use protocol::Jid;
 use storage::{
     AccountId, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration, OriginKind,
     RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
 };
-use text::{Text, Translatable, text};
 
 use crate::{
     Authenticator, PasswordError, Refusal,
@@ -353,4 +353,4 @@ impl Translatable for RegistrationError {
     }
 }
 
-text::impl_display!(RegistrationError);
+i18n::impl_display!(RegistrationError);

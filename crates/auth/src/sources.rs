@@ -1,4 +1,4 @@
-//! Logins at hosts with sources of accounts, such as an LDAP directory. The crate `sources` has the sources, and the
+//! Logins at hosts with sources of accounts, such as an LDAP directory. The crate `auth_backends` has the sources, and the
 //! rules for which of them decides. A password that is stored here does not count for the account of a source.
 
 use std::net::IpAddr;

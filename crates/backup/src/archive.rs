@@ -15,11 +15,11 @@ use std::{
 use data_encoding::HEXLOWER;
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 use futures_util::StreamExt;
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use tar::{EntryType, Header};
-use text::{Text, Translatable, text};
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{BackupInfo, INFO, Parts};
@@ -242,7 +242,7 @@ impl Translatable for ArchiveError {
     }
 }
 
-text::impl_display!(ArchiveError);
+i18n::impl_display!(ArchiveError);
 
 fn describe(error: io::Error) -> ArchiveError {
     match error.kind() {

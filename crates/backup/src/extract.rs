@@ -9,14 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use files::{Content, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use i18n::{Text, Translatable};
 use sha2::{Digest, Sha256};
 use storage::{Extract, ExtractOf, FilePlace, Options, PIECE_BYTES, Storage, StorageError, StoredFile};
 use tempfile::TempDir;
-use text::{Text, Translatable};
 use tokio::{fs, io::AsyncWriteExt};
 use tokio_util::io::ReaderStream;
+use uploads::{Content, StoreError};
 
 use crate::{
     BackupInfo, FILES, Keeper, Parts, TABLES,

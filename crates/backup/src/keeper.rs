@@ -3,12 +3,12 @@
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use base::settings::Live;
-use files::Files;
 use futures_util::{future::BoxFuture, stream::BoxStream};
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use storage::{BackupRecord, ClockStatus, Storage, StorageError};
-use text::{Text, Translatable, text};
 use tokio::sync::Notify;
+use uploads::Files;
 
 use crate::{
     BackupList, BackupSettings, CopyError, State,

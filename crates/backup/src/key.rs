@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use cluster::secrets::{KEY_ID_NAME, KeyFile, KeyId, SecretKey};
 use data_encoding::HEXLOWER;
+use i18n::{Text, text};
 use storage::Secrets;
-use text::{Text, text};
 
 use crate::{ArchiveError, KEY, SERVER, TABLES, archive::Entry};
 

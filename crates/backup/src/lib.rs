@@ -31,10 +31,10 @@ use std::collections::BTreeMap;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
+use i18n::Text;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::{SnapshotInfo, StorageError};
-use text::Text;
 
 pub use archive::ArchiveError;
 pub use extract::Extracted;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use i18n::{Text, text};
 use jiff::{SignedDuration, Timestamp};
 use storage::{BackupRecord, Storage, StorageError};
-use text::{Text, text};
 
 use crate::BackupSettings;
 

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use cluster::secrets::{KeyFile, KeyStore as _, SecretKey};
-use text::{Text, text};
+use i18n::{Text, text};
 
 use crate::{KEY, ServerFiles};
 

@@ -7,12 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use files::{Bucket, BucketWriter, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use i18n::{Text, text};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use storage::BackupRecord;
-use text::{Text, text};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use uploads::{Bucket, BucketWriter, StoreError};
 
 use crate::{
     Keeper, Parts,

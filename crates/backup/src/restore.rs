@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, fs::File, path::Path};
 
 use cluster::secrets::{KeyFile, SecretKey};
-use files::{Files, RestoredContent};
+use i18n::Text;
 use storage::{Options, Restore, RestoreError, Storage};
-use text::Text;
+use uploads::{Files, RestoredContent};
 
 use super::{
     BackupInfo, FILES, INFO, SERVER, TABLES,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use base::jobs::{Done, Job, MINUTE, Outcome};
 use futures_util::stream;
+use i18n::{StaticText, text};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use storage::StorageError;
-use text::{StaticText, text};
 
 use crate::{BackupList, BackupSettings, Keeper, Source, State};
 

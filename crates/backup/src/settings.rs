@@ -6,8 +6,8 @@ use std::{
 };
 
 use base::settings::{Check, Properties, SHORT};
-use files::S3Settings;
-use text::StaticText;
+use i18n::StaticText;
+use uploads::S3Settings;
 use url::{Host, Url};
 
 /// Schedule and place of the backups.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use cluster::secrets::{SealError, Sealing};
-use files::Files;
 use futures_util::StreamExt;
+use i18n::{Text, text};
 use jiff::Timestamp;
 use serde::Serialize;
 use storage::{FileFilter, Storage, StoredFile};
-use text::{Text, text};
 use tokio::{sync::mpsc::Sender, time::timeout};
+use uploads::Files;
 
 use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter, key::BackupKey};
 
@@ -102,7 +102,7 @@ impl Contents<'_> {
 
     /// Adds the content of a file. One that cannot be read must not prevent all backups.
     async fn write_file(uploads: &Files, file: &StoredFile, output: &mut Output<'_>) -> Result<(), CopyError> {
-        let warn = |error: files::StoreError| {
+        let warn = |error: uploads::StoreError| {
             tracing::warn!(file = file.id, %error, "could not read an uploaded file; it is missing in the backup");
         };
         let mut content = match uploads.read_for_backup(file).await {

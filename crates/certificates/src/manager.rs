@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwap;
+use i18n::{Text, Translatable, quoted, text};
 use ops::{
     accounts::Password,
     certificates::{
@@ -15,7 +16,6 @@ use ops::{
 use parking_lot::Mutex;
 use router::Router;
 use rustls::ClientConfig;
-use text::{Text, Translatable, quoted, text};
 use transport::{
     CertificateAndKey, CertificateDetails, CertificateError, CertificateSubject, Certificates, ChainEnd, KeyKind,
     RevocationListDetails, TrustAnchors, check_chain, end_of_chain, key_in, parse_pair, tls_client_config,

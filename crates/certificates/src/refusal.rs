@@ -2,8 +2,8 @@
 
 use std::{path::Path, time::SystemTime};
 
+use i18n::{Translatable, text};
 use ops::certificates::CertificateRefusal;
-use text::{Translatable, text};
 use transport::{CertificateAndKey, CertificateDetails, CertificateError, SUBMITTED_KEY};
 
 /// Returns whether the name is valid in DNS (RFC 1035 §2.3.4) after conversion to ASCII.

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use base::jobs::{Done, Job};
+use i18n::{StaticText, text};
 use ops::OpsError;
 use storage::{Changes, StoredCertificate};
-use text::{StaticText, text};
 
 use crate::{CertificateManager, Vault};
 

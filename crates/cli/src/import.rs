@@ -6,13 +6,13 @@ use std::{
 };
 
 use clap::Args;
+use i18n::Text;
 use import::{
     openfire::{Count, Openfire, Options, Progress, Report},
     records::{Batch, Outcome},
     server::ImportRecords,
 };
 use ops::{Printout, one_line};
-use text::Text;
 
 use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use i18n::Translatable;
 use ops::{
     Printout,
     server::{LOG_PAGE_MAX, ListLogLines, MissingLog, ServerLine},
     time_text,
 };
-use text::Translatable;
 
 use crate::{Client, Commands, Failure, tree::Handmade};
 

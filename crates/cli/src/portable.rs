@@ -7,12 +7,12 @@ use std::{
     slice,
 };
 
+use i18n::Text;
 use import::{
     accounts::{ImportAccounts, ImportArchive, ImportResult, OmittedData, RefusedAccount},
     xep0227::reader::{self, AccountReader, ArchiveFile, Found},
 };
 use protocol::{Element, ns};
-use text::Text;
 
 use super::{
     Client, Failure,

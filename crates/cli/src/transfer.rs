@@ -12,12 +12,12 @@ use std::{
 
 use backup::copy_download;
 use clap::Args;
+use i18n::{Text, Translatable as _, counted};
 use import::accounts::{
     AccountRecord, EXISTING_NAMED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
     RefusedAccount,
 };
 use ops::{PAGE_MAX, Page, properties::ShowProperty};
-use text::{Text, Translatable as _, counted};
 
 use crate::{Client, Commands, Failure, account::Selection, portable, tree::Handmade};
 

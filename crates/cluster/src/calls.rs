@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::rpc::{Handlers, Request, RpcError};
 use bytes::Bytes;
 use futures_util::future::join;
-use text::text;
+use i18n::text;
 use tokio::runtime::Handle;
 use tokio::time;
 

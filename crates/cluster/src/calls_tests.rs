@@ -1,5 +1,5 @@
+use i18n::Text;
 use serde::{Deserialize, Serialize};
-use text::Text;
 
 use super::*;
 

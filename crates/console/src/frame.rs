@@ -153,7 +153,7 @@ fn failed_servers(failed: &[FailedServer]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use text::Text;
+    use i18n::Text;
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use features::ExternalServiceSettings;
 use futures_util::future::join_all;
+use i18n::{StaticText, text};
+use im::ExternalServiceSettings;
 use jiff::Timestamp;
 use protocol::xep::external_services::{Credentials, ExternalService, ServiceKind};
-use text::{StaticText, text};
 use turn_types::stun::attribute::ErrorCode;
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use i18n::{StaticText, Translatable, text};
 use ops::certificates::Severity;
-use text::{StaticText, Translatable, text};
 use transport::{CertificateAndKey, CertificateInfo};
 
 use super::Finding;

@@ -1,7 +1,7 @@
 //! Warnings about a clock that is not trusted.
 
+use i18n::{StaticText, text};
 use storage::ClockStatus;
-use text::{StaticText, text};
 
 use crate::Finding;
 

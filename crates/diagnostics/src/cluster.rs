@@ -1,8 +1,8 @@
 //! Checks whether this server can join its cluster.
 
 use cluster::link::{LinkSettings, free_port};
+use i18n::{StaticText, text};
 use ops::cluster::{Cluster, NodeState};
-use text::{StaticText, text};
 
 use super::Finding;
 
@@ -75,7 +75,7 @@ mod tests {
             database: "postgres".to_owned(),
             can_enable: true,
             reason: None,
-            problem: problem.map(text::Text::untranslated),
+            problem: problem.map(i18n::Text::untranslated),
             pending: None,
             refused: Vec::new(),
         }

@@ -7,9 +7,9 @@
 use std::net::SocketAddr;
 
 use base::settings::Values;
+use i18n::{StaticText, Text, text};
 use muc::Creation;
 use protocol::xep::external_services::ExternalService;
-use text::{StaticText, Text, text};
 
 use super::{Finding, Listeners, dns::is_private, reach::srv_target};
 
@@ -26,9 +26,9 @@ type Test = (&'static str, Option<Text>);
 pub(super) struct Settings {
     auth: auth::Settings,
     c2s: c2s::Settings,
-    features: features::Settings,
-    files: files::Settings,
-    http: web::HttpSettings,
+    features: im::Settings,
+    files: uploads::Settings,
+    http: http_server::HttpSettings,
     muc: muc::Settings,
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use base::settings::{Value, Values};
 use certificates::{AcmeSettings, OrderedCertificates};
 use cluster::secrets::{KeyStore as _, SealError};
+use i18n::{StaticText, Text, Translatable, text};
 use ops::cluster::CLUSTER_ENABLED;
 use storage::{Inspection, Options, Storage, StorageError};
-use text::{StaticText, Text, Translatable, text};
 use tokio::net::TcpStream;
 
 use super::{Database, Deployment, Finding, will_be_created};

@@ -9,7 +9,7 @@ use hickory_resolver::{
     ResolverBuilder, TokioResolver,
     proto::rr::{RData, RecordType},
 };
-use text::{StaticText, Text, text};
+use i18n::{StaticText, Text, text};
 
 use super::{Finding, Level, Listeners};
 

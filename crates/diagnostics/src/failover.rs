@@ -1,7 +1,7 @@
 //! Checks whether the other hosts of the database could take over.
 
+use i18n::{StaticText, text};
 use storage::{FailoverRisk, Options, Storage};
-use text::{StaticText, text};
 
 use crate::Finding;
 

@@ -37,9 +37,9 @@ use std::{
 
 use ::certificates::{OrderedCertificates, Origins};
 use base::settings::Values;
+use i18n::{StaticText, Text, text};
 use ops::cluster::Cluster;
 use serde::Serialize;
-use text::{StaticText, Text, text};
 
 use compliance::Settings;
 
@@ -119,7 +119,7 @@ pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<
         findings.extend_from_slice(&status.sources);
     }
     if let Some(settings) = &found.settings {
-        findings.extend(calls::check(&settings.read::<features::Settings>().external_services).await);
+        findings.extend(calls::check(&settings.read::<im::Settings>().external_services).await);
         findings.extend(compliance::check(listeners, &Settings::of(settings), &found.domains).await);
     }
     findings.push(limits::check());

@@ -1,7 +1,7 @@
 //! Checks the limit of open files, which limits the number of connections.
 
+use i18n::{StaticText, text};
 use nix::sys::resource::{Resource, getrlimit};
-use text::{StaticText, text};
 
 use super::Finding;
 

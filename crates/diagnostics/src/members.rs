@@ -5,9 +5,9 @@ use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
 use base::rpc::{Handlers, RpcError};
 use cluster::{Cluster, NodeId, Targets};
+use i18n::Text;
 use ops::server::Finding;
 use serde::{Deserialize, Serialize};
-use text::Text;
 
 use crate::monitor::HealthMonitor;
 

@@ -8,6 +8,7 @@ use auth::Authenticator;
 use backup::{BackupSettings, LastBackup};
 use certificates::{Acme, CertificateManager, OrderedCertificates, Origins};
 use cluster::secrets::KeyStatus;
+use i18n::text;
 use jiff::Timestamp;
 use ops::{
     Services,
@@ -16,7 +17,6 @@ use ops::{
 };
 use parking_lot::Mutex;
 use storage::{AccountFilter, ClockChecks, NodeStatus, Server, Storage, StorageError};
-use text::text;
 use tokio::{sync::Notify, time::Instant};
 use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
 
@@ -256,7 +256,7 @@ impl HealthMonitor {
                     } else {
                         crate::Level::Warning
                     },
-                    ..Finding::error(text::StaticText("integration"), it.message, it.advice)
+                    ..Finding::error(i18n::StaticText("integration"), it.message, it.advice)
                 });
                 self.results.lock().integrations = findings.collect();
             }

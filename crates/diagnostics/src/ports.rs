@@ -5,7 +5,7 @@ use std::{
     net::{SocketAddr, TcpListener},
 };
 
-use text::{StaticText, text};
+use i18n::{StaticText, text};
 
 use super::{Finding, Listeners, RunningServer};
 

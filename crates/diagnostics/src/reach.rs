@@ -9,7 +9,7 @@ use hickory_resolver::{
     ResolverBuilder, TokioResolver,
     proto::rr::{RData, RecordType},
 };
-use text::{StaticText, text};
+use i18n::{StaticText, text};
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{Finding, Listeners, dns::is_private};

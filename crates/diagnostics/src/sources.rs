@@ -1,6 +1,6 @@
 //! Checks the sources of accounts of the running server.
 
-use text::{StaticText, Text, text};
+use i18n::{StaticText, Text, text};
 
 use super::{Finding, Level};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use assembly::{Parts, Platform};
-use features::{UploadService, proxy65::Proxy};
+use im::{UploadService, proxy65::Proxy};
 use ops::{Actor, Role, Services};
 use protocol::{Jid, Kind, Stanza};
 use router::{Account, ClientInfo, ConflictPolicy, Delivery, InboxEvent, Registration, Router, Session};
@@ -73,7 +73,7 @@ impl Server {
         let authenticator = Platform::system().authenticator(&storage, logins, None).await;
         let authenticator = authenticator.expect("the database takes secrets");
 
-        let mut settings = features::Settings::default();
+        let mut settings = im::Settings::default();
         settings.archive.has_full_text = true;
         let commands = Arc::new(adhoc::Commands::default());
         let parts = Parts {
@@ -168,7 +168,7 @@ impl Drop for Server {
 
 /// A proxy for files that does not listen yet.
 pub(crate) fn new_proxy() -> Arc<Proxy> {
-    Proxy::new(features::proxy65::Settings::default(), 7777, CancellationToken::new())
+    Proxy::new(im::proxy65::Settings::default(), 7777, CancellationToken::new())
 }
 
 /// The operator at the command line.

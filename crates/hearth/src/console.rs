@@ -4,12 +4,12 @@ use std::{net::SocketAddr, sync::Arc};
 
 use diagnostics::{HealthMonitor, self_test::SelfTester};
 use futures_util::future::BoxFuture;
+use http_server::Readiness;
+use i18n::StaticText;
 use jiff::Timestamp;
 use ops::server::{HealthWarnings, Listener, NotReady, SelfTestStep, Server, ServerLive};
 use rustls::ServerConfig;
-use text::StaticText;
 use transport::{Certificates, TlsSettings, tls_server_config};
-use web::Readiness;
 
 use crate::listeners::Addresses;
 

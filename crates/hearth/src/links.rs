@@ -9,10 +9,10 @@ use std::{
 };
 
 use cluster::secrets::Sealing;
-use files::{Files, KeyReply, SigningKey};
 use ops::chat_page::{ChatPage, ChatPageParts};
 use storage::Storage;
 use transport::{PublicUrl, mail::Mailer};
+use uploads::{Files, KeyReply, SigningKey};
 
 use base::settings::Current;
 use certificates::CertificateManager;
@@ -57,7 +57,7 @@ impl Links {
         let mailer = Mailer::new(Arc::new(move || authorities.authority_files()));
         let (url, configured) = (Arc::clone(&public_url), mailer.clone());
         settings.apply(move |values| {
-            url.set(&values.read::<web::HttpSettings>().public_url);
+            url.set(&values.read::<http_server::HttpSettings>().public_url);
             configured.configure(&values.read());
         });
         Self {
@@ -67,7 +67,7 @@ impl Links {
                 settings: settings.live(),
                 public_url: Arc::clone(&public_url),
             }),
-            files: Files::new(files::Parts {
+            files: Files::new(uploads::Parts {
                 storage: storage.clone(),
                 settings: settings.live(),
                 signing_key: Arc::new(UploadKey(sealing.clone())),

@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use ::cluster::MemberStatus;
 use base::metrics::Exporter;
+use http_server::Readiness;
 use storage::Storage;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
-use web::Readiness;
 
 /// Checks the database regularly for `/readyz`, and maintains the metrics.
 pub(crate) async fn check_database(

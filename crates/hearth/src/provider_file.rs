@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use features::LiveSettings;
-use files::Files;
+use http_server::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles, unknown_details};
+use im::LiveSettings;
 use router::Router;
 use serde_json::{Map, Value};
-use web::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles, unknown_details};
+use uploads::Files;
 
 /// The format counts in decimal megabytes.
 const MEGABYTE: u64 = 1_000_000;
@@ -39,7 +39,7 @@ impl ProviderFiles for HostProviderFiles {
 }
 
 /// `archive_days` is `None` without an archive, and 0 without a limit.
-fn document(details: &str, files: &files::Settings, archive_days: Option<u32>) -> Value {
+fn document(details: &str, files: &uploads::Settings, archive_days: Option<u32>) -> Value {
     let mut document = unknown_details();
     for (key, value) in serde_json::from_str::<Map<String, Value>>(details).unwrap_or_default() {
         document[key] = value;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use i18n::{Text, text};
 use ops::{
     OpsError,
     federation::{
@@ -10,7 +11,6 @@ use ops::{
     },
 };
 use s2s::{Direction, NoAnswer, Proof};
-use text::{Text, text};
 
 /// The service of this server.
 pub(crate) struct LocalRemoteServers(pub(crate) Arc<s2s::Server>);

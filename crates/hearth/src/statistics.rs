@@ -11,12 +11,12 @@ use std::{
 
 use arc_swap::ArcSwap;
 use base::jobs::{Done, Job, MINUTE, Outcome};
+use i18n::StaticText;
 use jiff::Timestamp;
 use ops::{cluster::Clustering, hosts::STATISTICS_DAYS_MAX};
 use protocol::{Kind, ns};
 use router::{Feature, FilterResult, Flow, Phase, Router, Side, async_trait};
 use storage::{HostId, StorageError};
-use text::StaticText;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 

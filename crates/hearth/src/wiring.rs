@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use assembly::Platform;
 use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
+use auth_backends::Sources;
 use backup::{Keeper, KeeperParts, ServerFiles};
 use base::settings::Current;
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
@@ -21,7 +22,6 @@ use ops::{
     server::{ServerLive, ThisServer},
     sessions::SessionControl,
 };
-use sources::Sources;
 use storage::{Host, Storage, StorageError};
 
 use crate::{

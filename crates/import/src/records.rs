@@ -4,9 +4,9 @@
 //! part. So another import applies only what has changed at the other server, and keeps what has changed here.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use i18n::{StaticText, Text};
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
-use text::{StaticText, Text};
 
 use crate::xep0227::Keys;
 

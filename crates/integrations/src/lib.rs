@@ -43,8 +43,8 @@ use base::{
     settings::Live,
 };
 use cluster::secrets::Sealing;
+use i18n::StaticText;
 use storage::Storage;
-use text::StaticText;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use transport::http_client::TlsSource;

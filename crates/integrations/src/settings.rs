@@ -5,13 +5,13 @@ use base::{
     settings::Properties,
 };
 use clap::{Args, ValueEnum};
+use i18n::{Text, text};
 use protocol::{Jid, stream::is_character};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     Integration, IntegrationKind,
     events::{EventTypes, Filter},
 };
-use text::{Text, text};
 use transport::Network;
 use url::{Host, Url};
 use utoipa::ToSchema;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use i18n::{Text, text};
 use storage::{Backlog, Integration, IntegrationKind, StorageError, earlier};
-use text::{Text, text};
 
 use crate::Integrations;
 

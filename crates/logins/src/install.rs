@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, pin::Pin};
 
+use i18n::Text;
 use ops::server::Finding;
-use text::Text;
 
 /// Functions of the process that the set-up uses.
 pub trait Install: Send + Sync {

@@ -8,6 +8,7 @@ use std::{
 
 use auth::admission::{EntryPoint, Grant, Subject};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use i18n::{StaticText, text};
 use ops::{
     Actor, OpsError, Services,
     accounts::{AddAccount, DeleteAccount, Password},
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use protocol::Jid;
 use storage::{DatabaseKind, RoleChange};
 use subtle::ConstantTimeEq;
-use text::{StaticText, text};
 
 use super::install::{Configured, Install, Written};
 

@@ -1,4 +1,4 @@
-//! The macro `text!`. The crate `text` exports it; use it from there.
+//! The macro `text!`. The crate `i18n` exports it; use it from there.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ fn expand(input: TokenStream) -> Result<TokenStream, Wrong> {
     };
     let span = template.span();
     let mut given = named(arguments)?;
-    let mut output = code("::text::Text::new");
+    let mut output = code("::i18n::Text::new");
     output.extend([in_parentheses(template.clone().into())]);
     for name in placeholders(&template.to_string()).map_err(|why| Wrong(span, why))? {
         let value = given.remove(&name).map_or_else(
@@ -27,7 +27,7 @@ fn expand(input: TokenStream) -> Result<TokenStream, Wrong> {
             |(_, value)| value,
         );
         let mut arguments = TokenStream::from(TokenTree::Literal(Literal::string(&name)));
-        arguments.extend(code(", ::text::value!"));
+        arguments.extend(code(", ::i18n::value!"));
         arguments.extend([in_parentheses(value)]);
         output.extend(code(".with"));
         output.extend([in_parentheses(arguments)]);

@@ -14,11 +14,11 @@ use base::{
     limits::{Bound, Budget, Limit, Unit},
 };
 use bytes::Bytes;
+use i18n::StaticText;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, RoomService, RoomServiceConfig, Storage, StorageError};
-use text::StaticText;
 use tokio::{
     sync::{mpsc::unbounded_channel, watch},
     time::timeout,

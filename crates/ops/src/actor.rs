@@ -2,9 +2,9 @@
 
 use std::{fmt, net::IpAddr};
 
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use protocol::Jid;
-use text::{Text, Translatable, text};
 
 use crate::{Effect, Grant, OpsError, integrations::Scope};
 
@@ -226,4 +226,4 @@ impl Translatable for Role {
     }
 }
 
-text::impl_display!(Role);
+i18n::impl_display!(Role);

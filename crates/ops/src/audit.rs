@@ -4,9 +4,9 @@
 
 use std::net::IpAddr;
 
+use auth_backends::redact_urls;
 use base::settings::Properties;
 use futures_util::future::BoxFuture;
-use sources::redact_urls;
 use storage::{AuditFilter, AuditLog, NewAuditEntry, Storage};
 
 use crate::operation::prelude::*;

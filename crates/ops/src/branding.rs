@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::settings::{Check, Properties};
-use text::StaticText;
+use i18n::StaticText;
 
 /// Most lines of one property.
 const LINES_MAX: usize = 256;

@@ -4,9 +4,9 @@ use cluster::secrets::SealError;
 use std::collections::BTreeMap;
 
 use auth::PasswordError;
+use i18n::{StaticText, Text};
 use protocol::Jid;
 use storage::StorageError;
-use text::{StaticText, Text};
 
 use crate::certificates::CertificateRefusal;
 
@@ -284,7 +284,7 @@ impl From<crate::Denial> for OpsError {
     fn from(denial: crate::Denial) -> Self {
         match denial {
             crate::Denial::Busy | crate::Denial::Blocked => Self::TooManyTries,
-            _ => Self::Refused(text::Translatable::text(&denial)),
+            _ => Self::Refused(i18n::Translatable::text(&denial)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Sentences of all errors of operations.
 
-use text::{Text, Translatable, quoted, text};
+use i18n::{Text, Translatable, quoted, text};
 
 use crate::OpsError;
 
@@ -208,4 +208,4 @@ fn address_problem(address: &str) -> Text {
 /// Characters that a localpart cannot have (RFC 7622 §3.3.1).
 const FORBIDDEN: [char; 7] = ['"', '&', '\'', '/', ':', '<', '>'];
 
-text::impl_display!(OpsError);
+i18n::impl_display!(OpsError);

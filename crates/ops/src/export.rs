@@ -1,8 +1,8 @@
 //! What PubSub node exports and XEP-0227 account exports have in common.
 
+use i18n::StaticText;
 use protocol::{Element, ns, stream::tree};
 use storage::{ItemStart, PubsubItem, PubsubNode, Storage, StorageError};
-use text::StaticText;
 
 /// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for
 /// PEP data and offline messages of one account.

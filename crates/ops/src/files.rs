@@ -131,7 +131,7 @@ impl Operation for DeleteFile {
         cx.require_account_change(&account_address(&format!("{}@{}", file.localpart, file.domain))?.0)
             .await?;
         let is_deleted = cx.files.delete(&file.id).await.map_err(|error| match error {
-            files::StoreError::Storage(error) => OpsError::Storage(error),
+            uploads::StoreError::Storage(error) => OpsError::Storage(error),
             error => OpsError::Refused(Text::untranslated(error)),
         })?;
         is_deleted.then_some(()).ok_or(OpsError::NoFile)

@@ -42,7 +42,7 @@ pub struct Services {
     /// Connections with the servers of other domains.
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
-    pub files: files::Files,
+    pub files: uploads::Files,
     /// Webhooks, feeds, hooks and rules.
     pub integrations: Arc<integrations::Integrations>,
     /// Links of invitations.
@@ -62,7 +62,7 @@ pub struct Services {
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
     /// Sources of accounts.
-    pub sources: Arc<sources::Sources>,
+    pub sources: Arc<auth_backends::Sources>,
     /// The database.
     pub storage: Storage,
     /// State of the crates that are built on this one.

@@ -22,7 +22,7 @@ use std::{
     sync::Arc,
 };
 
-use text::{Text, Translatable, text};
+use i18n::{Text, Translatable, text};
 
 /// Longest part of a JID, in bytes (RFC 7622 §3.1).
 pub const PART_MAX_BYTES: usize = 1023;
@@ -70,7 +70,7 @@ impl Translatable for JidError {
     }
 }
 
-text::impl_display!(JidError);
+i18n::impl_display!(JidError);
 
 impl Jid {
     /// Creates a JID from parts and normalises each.

@@ -1,4 +1,4 @@
-//! The trait [`Feature`]: an extension of the protocol. Each has one file in the `features` crate, and one line in its
+//! The trait [`Feature`]: an extension of the protocol. Each has one file in the `im` crate, and one line in its
 //! table.
 
 use std::{any::Any, sync::Arc};

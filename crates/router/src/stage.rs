@@ -1,7 +1,7 @@
 //! Stages: the extension point for everything that inspects, changes, records or stops a stanza.
 //!
 //! The router defines the [`Point`]s on a stanza's path, and runs the stages of each point in the order in which it was
-//! given them. The server's list is in `features/src/stages/mod.rs`.
+//! given them. The server's list is in `im/src/stages/mod.rs`.
 //!
 //! A stage is a synchronous function, so passing it allocates nothing. One that needs I/O for a particular stanza
 //! returns [`Verdict::wait`], and the next stage runs only after that future has finished.

@@ -1,7 +1,7 @@
 //! Origins of accounts: how each one came to be.
 
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
-use text::{Text, Translatable, text};
 
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, Row, args, key};
 use crate::grants::{Extent, Holders};

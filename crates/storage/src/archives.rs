@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::settings::Choice;
+use i18n::StaticText;
 use serde::{Deserialize, Serialize};
-use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, Changed, HostId, StorageError};

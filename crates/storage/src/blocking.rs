@@ -1,6 +1,6 @@
 //! XEP-0191: Blocking Command. Block lists of accounts.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, key};
 use crate::{AccountId, Changed, HostId, ListQuota, StorageError};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Clock, StorageError};

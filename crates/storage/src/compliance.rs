@@ -1,8 +1,8 @@
 //! The compliance archive of a host: its settings, its legal holds, and the users who were told of it. Its messages are
 //! in the log, with the owner [`LogOwner::Host`].
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, HostId, Hosts, LogDirection, LogId, LogOwner, RoomService, StorageError, StoredMessage};

@@ -1,7 +1,7 @@
 //! Passwords for one device each. People get them after single sign-on, for apps that know only passwords.
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Row, args};
 use crate::{AccountId, Credentials, Devices, StorageError};

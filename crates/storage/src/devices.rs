@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
 use crate::grants::{Extent, Holders};

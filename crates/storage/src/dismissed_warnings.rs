@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Db, args, key};
 use crate::{AccountId, Clock, StorageError};

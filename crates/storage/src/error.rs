@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use i18n::{StaticText, Text, Translatable, text};
 use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::PgDatabaseError;
-use text::{StaticText, Text, Translatable, text};
 
 use crate::SchemaError;
 
@@ -82,7 +82,7 @@ impl Translatable for StorageError {
     }
 }
 
-text::impl_display!(StorageError);
+i18n::impl_display!(StorageError);
 
 /// The underlying error. Clones share it.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync>;

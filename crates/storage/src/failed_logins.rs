@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
-use text::{Text, Translatable, text};
 
 use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
@@ -206,4 +206,4 @@ impl Translatable for LoginFailure {
     }
 }
 
-text::impl_display!(LoginFailure);
+i18n::impl_display!(LoginFailure);

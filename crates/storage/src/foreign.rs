@@ -5,13 +5,13 @@ mod tables;
 use std::path::{Path, PathBuf};
 
 use futures_util::{TryStreamExt, stream::BoxStream};
+use i18n::{Text, Translatable, text};
 use parking_lot::Mutex;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{
     AssertSqlSafe, Column, ColumnIndex, ConnectOptions, Decode, Executor, MySqlConnection, PgConnection,
     SqliteConnection, Type, ValueRef,
 };
-use text::{Text, Translatable, text};
 
 pub use tables::TableReader;
 

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Counts, Db, FailoverRisk, Pool, Primary, SlowStatement, Sql, args, timed};
 use crate::log::{Log, QueueUsage};

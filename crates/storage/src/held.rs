@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, LogId, ServerClock, StorageError};

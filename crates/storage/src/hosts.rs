@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, Value, args, key};
 use crate::login_cache::LoginCache;

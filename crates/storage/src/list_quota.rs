@@ -1,6 +1,6 @@
 //! Quota of a roster or of a block list.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::StorageError;
 use crate::db::Row;

@@ -1,7 +1,7 @@
 //! Creation of accounts, with a check for look-alike names.
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::{
     AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{InsertRows, MAX_JID_BYTES, Transaction, Value, insert_rows, key};
 use crate::roster::first_version;

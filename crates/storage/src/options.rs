@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use i18n::{Text, quoted, text};
 use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
-use text::{Text, quoted, text};
 
 use crate::db::{Endpoint, encryption};
 use crate::{Clock, StorageError, SystemClock};

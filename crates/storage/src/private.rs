@@ -1,6 +1,6 @@
 //! XEP-0049: Private XML Storage. Clients store one element per name and namespace.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
 use crate::{AccountId, StorageError};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::{Clock, Cutoff, StorageError};

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
 use crate::{AccountId, Changed, LoginVersions, ServerClock, StorageError};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Db, args, key};
 use crate::{Clock, StorageError};

@@ -3,8 +3,8 @@
 //! Every change increments the roster's version and stores it in the changed item. A removed item stays for a while as
 //! a row marked as removed. So the changes since a version are the items with a higher version.
 
+use i18n::StaticText;
 use serde::{Deserialize, Serialize};
-use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Sql, Transaction, args, key};
 use crate::roster_row::{columns, insert, row};

@@ -1,6 +1,6 @@
 //! Random secrets of the deployment. They are created once and are the same on every node.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::StorageError;
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};

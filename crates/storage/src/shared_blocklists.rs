@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use serde::{Deserialize, Serialize};
 

@@ -18,7 +18,7 @@ use crate::{
 pub struct SourceLink {
     /// Name of the source that has the account. The host may no longer have that source.
     pub source: Option<String>,
-    /// The last answers of sources, encoded by the crate `sources`.
+    /// The last answers of sources, encoded by the crate `auth_backends`.
     pub data: String,
     /// Time since which the source does not let the person in.
     pub left_at: Option<Timestamp>,

@@ -12,7 +12,7 @@ pub struct SourceComparison {
     pub source: String,
     /// Number of comparisons that administrators have asked for.
     pub requests: i64,
-    /// Result of the last comparison, encoded by the crate `sources`.
+    /// Result of the last comparison, encoded by the crate `auth_backends`.
     pub report: Option<Vec<u8>>,
 }
 

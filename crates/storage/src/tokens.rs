@@ -7,9 +7,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
 use crate::login_cache::LoginCache;

@@ -1,6 +1,6 @@
 //! Named values that programs keep here through the REST paths of Openfire. The server does not use them.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{MAX_PART_BYTES, Sql, args, key};
 use crate::{AccountId, HostId, Hosts, StorageError};

@@ -1,6 +1,6 @@
 //! XEP-0054: vcard-temp, one per account.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::db::{Db, Sql, args};
 use crate::{AccountId, Changed, StorageError};

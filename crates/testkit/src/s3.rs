@@ -3,12 +3,12 @@
 use std::{collections::HashMap, io, sync::Arc};
 
 use bytes::Bytes;
-use files::S3Settings;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
 };
+use uploads::S3Settings;
 
 /// Smallest part of an object that S3 takes, except for the last one.
 pub const PART_BYTES_MIN: usize = 5 * 1024 * 1024;

@@ -46,7 +46,7 @@ pub struct Setup {
     /// Authentication. The iteration count is always the minimum, to save time.
     pub auth: auth::Settings,
     /// Features.
-    pub features: features::Settings,
+    pub features: im::Settings,
     /// Hosts besides [`HOST`].
     pub more_hosts: Vec<String>,
     /// The database.

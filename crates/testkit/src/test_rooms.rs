@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use features::RoomArchives;
+use im::RoomArchives;
 use muc::{Claimed, LiveSettings, Ownership, RoomAccounts, RoomArchive, RoomClaim, Rooms, Settings};
 use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, SharingChange, async_trait};

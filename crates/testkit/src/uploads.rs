@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use files::{Files, KeyReply, Parts, Settings, SigningKey};
 use storage::Storage;
 use tempfile::TempDir;
 use transport::PublicUrl;
+use uploads::{Files, KeyReply, Parts, Settings, SigningKey};
 
 /// The files of a server whose addresses begin with `https://DOMAIN:7443`.
 pub struct Uploads {

@@ -8,6 +8,7 @@ use backup::ServerFiles;
 use base::settings::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
 use cluster::secrets::{KeyId, KeyStore, Sealing, SecretKey};
+use i18n::{StaticText, Text};
 use logins::Logins;
 use ops::{
     Role, Services, Subsystems,
@@ -27,7 +28,6 @@ use ops::{
 use parking_lot::Mutex;
 use router::Router;
 use storage::Storage;
-use text::{StaticText, Text};
 use transport::PublicUrl;
 
 /// What several services share. Other parts can be replaced in the result of [`Parts::services`].
@@ -115,7 +115,7 @@ impl Parts {
             Arc::default(),
             "node1",
         );
-        let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
+        let sources = auth_backends::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         let files = testkit::uploads::Uploads::new(&storage).files;
         let mailer = transport::mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
         Services {

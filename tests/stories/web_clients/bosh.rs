@@ -3,12 +3,12 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use http_server::{BOSH_REQUEST_BYTES, Bosh, BoshNodes, BoshResponse, BoxFuture, HttpSettings};
 use protocol::{Element, Jid, ns, sasl::payload, stream::tree};
 use testkit::{
     server::{HOST, PASSWORD, Server, Setup},
     web_client::{self, bosh_request},
 };
-use web::{BOSH_REQUEST_BYTES, Bosh, BoshNodes, BoshResponse, BoxFuture, HttpSettings};
 
 use super::{listen, log_in};
 

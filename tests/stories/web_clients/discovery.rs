@@ -1,5 +1,6 @@
 //! Addresses for web clients (XEP-0156), and who may use them.
 
+use http_server::HttpSettings;
 use protocol::stream::tree;
 use testkit::{
     server::{HOST, Server},
@@ -9,7 +10,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
-use web::HttpSettings;
 
 use super::listen;
 

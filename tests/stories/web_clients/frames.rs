@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use futures_util::{SinkExt, StreamExt};
+use http_server::HttpSettings;
 use protocol::stream::tree;
 use testkit::{server::Server, web_client::open_websocket};
 use tokio::{
@@ -10,7 +11,6 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_tungstenite::tungstenite::Message;
-use web::HttpSettings;
 
 use super::listen;
 

@@ -7,6 +7,7 @@ mod frames;
 use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
+use http_server::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 use protocol::{Jid, ns};
 use testkit::{
     client::{Client, authenticate},
@@ -17,7 +18,6 @@ use testkit::{
 };
 use tokio_util::sync::CancellationToken;
 use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
-use web::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 
 /// Opens a listener for web clients of this server, without TLS.
 pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Arc<Bosh>) {
@@ -35,7 +35,7 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
         for_browsers: Default::default(),
     };
     let listener = ClientListener { listener, tls: None };
-    tokio::spawn(web::serve_clients(listener, pages, CancellationToken::new()));
+    tokio::spawn(http_server::serve_clients(listener, pages, CancellationToken::new()));
     (address, bosh)
 }
 

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use cluster::{CacheDescription, DirectoryEntry, NodeId};
+use i18n::StaticText;
 use jiff::Timestamp;
 use protocol::Jid;
 use router::SessionEntry;
 use serde::{Deserialize, Serialize};
-use text::StaticText;
 
 /// The fields of a session other than its full JID, node and generation.
 #[derive(Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use cluster::{
     CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
 };
 use futures_util::future::join_all;
+use i18n::{StaticText, counted};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use text::{StaticText, counted};
 use tokio::sync::mpsc;
 
 /// Maximum number of addresses, the same as on a standalone server.

@@ -14,11 +14,11 @@ mod table;
 use std::{net::IpAddr, ops::Deref, sync::Arc};
 
 use base::limits::{Bound, Limit, Permit, Unit};
+use i18n::{Text, Translatable, text};
 use protocol::{
     Jid,
     sasl::{Failure, FailureCondition},
 };
-use text::{Text, Translatable, text};
 use transport::{Network, client_network};
 
 pub use table::{Barrier, EntryPoint};
@@ -312,7 +312,7 @@ impl Translatable for Denial {
     }
 }
 
-text::impl_display!(Denial);
+i18n::impl_display!(Denial);
 
 impl From<Denial> for Failure {
     fn from(denial: Denial) -> Self {

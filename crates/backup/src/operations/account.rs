@@ -4,13 +4,13 @@
 //! that was deleted since. If it has existed all the time, somebody has ended them on purpose. If it is a newer one, it may
 //! belong to somebody else.
 
-use files::StoreError;
 use ops::{lookup::find_account, prelude::*, rooms::domains_of};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{
     Account, AccountId, Creation, FileFilter, HostId, ListQuota, Lock, NewAccount, OriginKind, RestoreReport,
     RoomService, RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
 };
+use uploads::StoreError;
 
 use super::{messages, room};
 use crate::Extracted;

@@ -10,7 +10,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use text::{StaticText, Text};
+use i18n::{StaticText, Text};
 
 pub use runner::{LastRun, Report, Runner};
 
@@ -142,7 +142,7 @@ impl Done {
     pub fn deleted(count: u64) -> Self {
         match count {
             0 => Self::quietly(),
-            _ => Self::saying(text::text!("deleted: {count}")),
+            _ => Self::saying(i18n::text!("deleted: {count}")),
         }
     }
 

@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
+use i18n::{StaticText, Text};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use text::{StaticText, Text};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

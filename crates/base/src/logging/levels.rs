@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use text::{Text, text};
+use i18n::{Text, text};
 use tokio::time::Instant;
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 

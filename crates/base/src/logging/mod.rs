@@ -25,6 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use i18n::{Text, quoted, text};
 use levels::Levels;
 use parking_lot::Mutex;
 pub use query::{
@@ -32,7 +33,6 @@ pub use query::{
     SwitchedLevel, is_log_target,
 };
 use ring::Ring;
-use text::{Text, quoted, text};
 use tokio::sync::Notify;
 use tracing_subscriber::{
     Layer, Registry,

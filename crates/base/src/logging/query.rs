@@ -2,9 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
+use i18n::{Text, text};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use text::{Text, text};
 use utoipa::ToSchema;
 
 /// Log level, most severe first. Sent between nodes: append, never reorder.

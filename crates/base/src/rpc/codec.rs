@@ -1,8 +1,8 @@
 //! The wire format, in postcard: a request follows its name, and a response is a `Result` with a [`Refusal`].
 
 use bytes::Bytes;
+use i18n::Text;
 use serde::{Deserialize, Serialize};
-use text::Text;
 
 use crate::rpc::{Request, RpcError};
 

@@ -4,8 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use i18n::{Text, text};
 use parking_lot::RwLock;
-use text::{Text, text};
 
 use crate::rpc::{
     Request,

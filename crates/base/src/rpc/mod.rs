@@ -12,8 +12,8 @@
 mod codec;
 mod handlers;
 
+use i18n::{Text, Translatable, text};
 use serde::{Serialize, de::DeserializeOwned};
-use text::{Text, Translatable, text};
 
 pub use codec::{decode, decode_response, encode, encode_failure, encode_request, to_vec};
 pub use handlers::Handlers;
@@ -92,4 +92,4 @@ impl Translatable for RpcError {
     }
 }
 
-text::impl_display!(RpcError);
+i18n::impl_display!(RpcError);

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive};
 
-use text::{StaticText, Text, Translatable, text};
+use i18n::{StaticText, Text, Translatable, text};
 
 use crate::settings::Value;
 
@@ -112,7 +112,7 @@ impl Translatable for Kind {
     }
 }
 
-text::impl_display!(Kind, BadValue);
+i18n::impl_display!(Kind, BadValue);
 
 impl fmt::Debug for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

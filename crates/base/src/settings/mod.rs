@@ -24,12 +24,12 @@ mod value;
 pub use catalogue::{Applies, Catalogue, Definition, is_secret_name};
 pub use current::{Current, Live};
 pub use effect::Effect;
+pub use i18n::StaticText;
 pub use kind::{BadValue, Check, Kind};
 pub use macros::Properties;
 pub use nearest::nearest;
 pub use properties::{Declaration, Properties, Values};
 pub use slot::{AsList, AsText, Choice, Closed, Slot};
-pub use text::StaticText;
 pub use value::Value;
 
 /// A day in seconds, for ranges.

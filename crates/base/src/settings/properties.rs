@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::settings::{Applies, Effect, Kind, Slot, Value};
 

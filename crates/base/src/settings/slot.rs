@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::settings::{Kind, Value};
 

@@ -10,9 +10,9 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use http_server::HttpLimits;
 use ops::OpsError;
 use tokio::sync::Semaphore;
-use web::HttpLimits;
 
 use crate::Acme;
 
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn a_token_that_cannot_be_looked_up_is_not_called_unknown() {
         assert_eq!(respond(Ok(None)).status(), 404);
-        assert_eq!(respond(Err(OpsError::Refused(text::Text::default()))).status(), 503);
+        assert_eq!(respond(Err(OpsError::Refused(i18n::Text::default()))).status(), 503);
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 
 use base::jobs::{Done, Job, Outcome};
 use cluster::Fence;
+use i18n::StaticText;
 use jiff::Timestamp;
 use ops::{OpsError, Services};
 use rustls::ClientConfig;
 use storage::{Changes, Host};
-use text::StaticText;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::{check_chain, parse_pair};

@@ -1,7 +1,7 @@
 //! This server's connection to certificate authorities.
 
+use i18n::Text;
 use ops::cluster::NodeReply;
-use text::Text;
 
 use crate::{AcmeDirectory, CertificateManager, LocalAcme};
 

@@ -28,7 +28,7 @@ impl Operation for ShowAcme {
             // An owner's form sends the address back.
             directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
                 true => found.settings.directory,
-                false => sources::redact_urls(&found.settings.directory),
+                false => auth_backends::redact_urls(&found.settings.directory),
             },
             contact: found.settings.contact,
             wanted_hosts: found.settings.hosts,

@@ -2,9 +2,9 @@
 //! encrypted in the database.
 
 use cluster::secrets::{SealError, Sealing};
+use i18n::text;
 use ops::{OpsError, Services, accounts::Password};
 use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
-use text::text;
 
 /// Encrypted store. It checks no permissions: whoever has it can read all keys.
 #[derive(Clone)]

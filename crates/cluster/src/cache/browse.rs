@@ -1,8 +1,8 @@
 //! Caches for the console: searching the entries of a cache as text, and clearing a cache.
 
 use futures_util::stream::{self, StreamExt};
+use i18n::{StaticText, Text, Translatable, text};
 use jiff::Timestamp;
-use text::{StaticText, Text, Translatable, text};
 
 use super::definition::CacheDescription;
 use super::registry::ClusteredCache;
@@ -66,7 +66,7 @@ impl Translatable for ClearError {
     }
 }
 
-text::impl_display!(ClearError);
+i18n::impl_display!(ClearError);
 
 /// Limit for commands in flight.
 const MAX_IN_FLIGHT: usize = 256;

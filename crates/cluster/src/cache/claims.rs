@@ -22,9 +22,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use i18n::StaticText;
 use parking_lot::Mutex;
 use serde::Serialize;
-use text::StaticText;
 use tokio::time::{sleep, timeout};
 
 use super::backend::STANDALONE;

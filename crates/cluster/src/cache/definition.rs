@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
-use text::StaticText;
 
 use super::tables::{Table, TableKind};
 use crate::clock;

@@ -1,7 +1,7 @@
 //! The tables of the clustered cache. IDs appear on the wire and are never reused; names appear in the console, the REST
 //! API and metrics.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use crate::state::CacheId;
 
@@ -79,7 +79,7 @@ impl TableKind {
 
 #[cfg(test)]
 mod tests {
-    use text::Text;
+    use i18n::Text;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::lock::Lock;
 use super::{

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use i18n::{Text, Translatable, text};
 use parking_lot::Mutex;
-use text::{Text, Translatable, text};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -43,7 +43,7 @@ impl Translatable for ProposeError {
     }
 }
 
-text::impl_display!(ProposeError);
+i18n::impl_display!(ProposeError);
 
 struct Waiting {
     command: Command,

@@ -17,10 +17,10 @@ use std::{
 use base::rpc::Handlers;
 use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
+use i18n::{Text, text};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
-use text::{Text, text};
 
 use crate::{
     Cluster, MemberStatus, NodeId, Targets,

@@ -25,8 +25,8 @@ use data_encoding::HEXLOWER;
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 use futures_util::future::BoxFuture;
+use i18n::{Text, text};
 use storage::{Storage, StorageError};
-use text::{Text, text};
 use tokio::sync::Semaphore;
 
 use key::{DecryptError, id_of};

@@ -82,8 +82,8 @@ mod tests {
     use std::future::ready;
 
     use crate::secrets::{KeyId, KeyStore};
+    use i18n::Text;
     use storage::{Options, Storage};
-    use text::Text;
 
     use super::*;
 

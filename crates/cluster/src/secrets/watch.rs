@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use text::{Text, text};
+use i18n::{Text, text};
 use tokio::sync::Notify;
 
 use crate::secrets::{KeyFile, KeyId, KeyPepper, KeyStore, SealError, Sealing, SecretKey};

@@ -7,8 +7,8 @@ use askama::{
     Result, Values,
     filters::{Html, Safe, escape},
 };
+use i18n::Translatable;
 use jiff::Timestamp;
-use text::Translatable;
 
 use super::{filled, form};
 use crate::format;

@@ -26,8 +26,8 @@ use std::{
     sync::OnceLock,
 };
 
+use i18n::Translatable;
 pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_of_form, time_zone};
-use text::Translatable;
 
 /// A language.
 pub(crate) struct Language {

@@ -3,11 +3,11 @@
 
 use askama::Template;
 use axum::http::StatusCode;
+use i18n::text;
 use ops::{
     Operation as _, OpsError, PAGE_MAX,
     accounts::{Account, BULK_ACCOUNTS_MAX, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, ListPeople},
 };
-use text::text;
 
 use super::{accounts::ListQuery, person};
 use crate::{

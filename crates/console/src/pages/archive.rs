@@ -1,13 +1,13 @@
 //! `/accounts/{address}/archive`: the archived messages of an account, and how long they are kept.
 
 use askama::Template;
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     accounts::{
         Archive, ArchiveLimits, ArchivePage, DeleteArchive, MessageSearch, SearchArchive, SetArchiveLimits, ShowArchive,
     },
 };
-use text::text;
 
 use super::account_nav::AccountNav;
 use crate::{

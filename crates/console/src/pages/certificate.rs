@@ -2,12 +2,12 @@
 
 use askama::Template;
 use certificates::{CreateSelfSigned, ReadCertificates, RequestCertificate, ShowAcme};
+use i18n::text;
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     certificates::{CertificateSource, KeyAlgorithm},
 };
-use text::text;
 
 use super::certificates::{Row, ServerChoice};
 use crate::{

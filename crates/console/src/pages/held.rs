@@ -1,6 +1,7 @@
 //! `/accounts/{address}/held`: an account's policy for strangers, and the messages that it holds.
 
 use askama::Template;
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     accounts::{
@@ -8,7 +9,6 @@ use ops::{
         ReleaseHeldMessages, SetStrangerPolicy, ShowStrangers,
     },
 };
-use text::text;
 
 use super::{
     account_nav::AccountNav,

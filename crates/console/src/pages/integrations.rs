@@ -1,6 +1,7 @@
 //! `/integrations`: webhooks, feeds, hooks and rules. Each kind has a tab with its list and its form.
 
 use askama::Template;
+use i18n::text;
 use jiff::Timestamp;
 use ops::{
     Needs, Operation, OpsError,
@@ -13,7 +14,6 @@ use ops::{
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use text::text;
 
 use super::integration_forms::{self as forms, Field, Filled};
 use crate::{
@@ -207,7 +207,7 @@ async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, Ops
         O: Operation<Output = SavedIntegration> + DeserializeOwned,
     {
         let operation: O =
-            serde_json::from_value(values).map_err(|error| OpsError::Field(text::Text::untranslated(error)))?;
+            serde_json::from_value(values).map_err(|error| OpsError::Field(i18n::Text::untranslated(error)))?;
         request.call(operation).await
     }
 

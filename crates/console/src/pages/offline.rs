@@ -1,11 +1,11 @@
 //! `/accounts/{address}/offline`: the offline messages of an account.
 
 use askama::Template;
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     accounts::{DeleteOfflineMessages, ListOfflineMessages, ReadMessage, ReadOfflineMessage, WaitingPage},
 };
-use text::text;
 
 use super::account_nav::AccountNav;
 use crate::{

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     properties::{
@@ -9,7 +10,6 @@ use ops::{
         SetProperty, ShowProperty, UnsetProperty, ValueScope,
     },
 };
-use text::text;
 
 use super::{
     setting_conflict::conflict,

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     hosts::ListDomains,
@@ -10,7 +11,6 @@ use ops::{
         ListRoomGroups, Occupant, RoomGroup, SetAffiliation, SetRoomGroup,
     },
 };
-use text::text;
 
 use super::{groups, room_nav::RoomNav};
 use crate::{

@@ -2,12 +2,12 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
+use i18n::text;
 use ops::{
     Operation as _, OpsError,
     accounts::ArchivePage,
     rooms::{DeleteRoomArchive, RetractMessage, RoomArchive, SearchRoomArchive, ShowRoomArchive},
 };
-use text::text;
 
 use super::{archive::read_search, room_nav::RoomNav};
 use crate::{

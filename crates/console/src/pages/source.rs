@@ -137,7 +137,7 @@ impl Edited {
     /// The change that a form sends.
     fn change(&self, form: &Fields) -> Result<SourceChange, OpsError> {
         if self.others.contains(&self.source.name) {
-            return Err(OpsError::Field(text::text!("another source has this name")));
+            return Err(OpsError::Field(i18n::text!("another source has this name")));
         }
         let sent = self.source.fields().into_iter().filter_map(|info| {
             let value = sent_value(form, &info.name, &info)?;

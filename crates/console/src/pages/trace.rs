@@ -1,13 +1,13 @@
 //! `/trace`: "Where is my message?" The way of each message between two addresses, without its text.
 
 use askama::Template;
+use i18n::text;
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     certificates::Severity,
     sessions::{MessageTrace, MessageTraces, TraceMessages, TraceOutcome},
 };
-use text::text;
 
 use crate::{
     error_page::rendered_with,

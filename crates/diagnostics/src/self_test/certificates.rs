@@ -6,9 +6,9 @@ use std::{future::ready, time::Duration};
 use base::rpc::Handlers;
 use certificates::CertificateManager;
 use cluster::Targets;
+use i18n::{Text, text};
 use protocol::sasl::scram::Hash;
 use serde::{Deserialize, Serialize};
-use text::{Text, text};
 use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnected, TlsTarget, TrustAnchors};
 
 use super::{STEP_TIMEOUT, SelfTester, StepResult, failed, skipped};

@@ -1,13 +1,13 @@
 //! A small XMPP client. Its peer may be anybody until the certificate is compared.
 
 use auth::{Authenticator, SELF_TEST_MECHANISM};
+use i18n::{Text, text};
 use protocol::{
     Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, StreamCondition, StreamError, ns,
     sasl::payload,
     stream::{Frame, Limits, StreamHeader},
 };
 use stream::{Connection, ConnectionError, SocketConnection};
-use text::{Text, text};
 use transport::{Io, TlsConnected};
 
 use super::{

@@ -25,10 +25,10 @@ use ::certificates::CertificateManager;
 use auth::Authenticator;
 use base::settings::Live;
 use cluster::Cluster;
-use files::Files;
+use i18n::{StaticText, Text, text};
 use ops::server::{SelfTestSettings, SelfTestStep, StepKind, TestOutcome};
-use text::{StaticText, Text, text};
 use tokio::time::{Instant, timeout};
+use uploads::Files;
 
 pub use self::certificates::register;
 use self::{certificates::Verifier, client::Client};

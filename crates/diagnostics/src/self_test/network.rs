@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use text::text;
+use i18n::text;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{SUBJECT, failed};

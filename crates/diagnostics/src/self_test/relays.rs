@@ -1,11 +1,11 @@
 //! XEP-0215: asks for the relays for calls, and allocates one at each TURN server with the credentials of the answer.
 
+use i18n::text;
 use ops::server::StepKind;
 use protocol::{
     Condition, Element, ns,
     xep::external_services::{Credentials, ExternalService},
 };
-use text::text;
 
 use super::{
     StepResult, Steps,

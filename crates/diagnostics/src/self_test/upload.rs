@@ -1,8 +1,6 @@
 //! XEP-0363: asks for a slot, uploads a small file, downloads it, and deletes it.
 
 use bytes::Bytes;
-use features::UploadService;
-use files::{Files, SELF_TEST_BYTES};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{
     Method, Request, StatusCode, Uri,
@@ -10,10 +8,12 @@ use hyper::{
     header::{CONNECTION, HOST},
 };
 use hyper_util::rt::TokioIo;
+use i18n::{Text, text};
+use im::UploadService;
 use ops::server::StepKind;
 use protocol::{Element, ns};
-use text::{Text, text};
 use transport::Io;
+use uploads::{Files, SELF_TEST_BYTES};
 
 use super::{
     StepResult, Steps,

@@ -11,11 +11,11 @@ use std::{fs, io::Write, path::Path, sync::Arc};
 
 use backup::BackupFile;
 use data_encoding::HEXLOWER;
-use files::{Files, KeyReply, Parts, SigningKey};
 use flate2::{Compression, write::GzEncoder};
 use sha2::{Digest, Sha256};
 use storage::{Options, Storage};
 use transport::PublicUrl;
+use uploads::{Files, KeyReply, Parts, SigningKey};
 
 use crate::{runtime, script};
 

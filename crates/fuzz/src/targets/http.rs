@@ -15,11 +15,11 @@ use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
 use assembly::{Clients, Parts};
+use http_server::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 use protocol::{Kind, MessageType};
 use testkit::test_router::jid;
 use tokio_util::sync::CancellationToken;
 use transport::{ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
-use web::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 
 use crate::{
     runtime::{self, Time, settle},
@@ -121,6 +121,10 @@ fn listen(pages: &ClientPages, settings: ListenerSettings) -> SocketAddr {
     let listener = socket::listener(settings);
     let address = listener.local_addr();
     let listener = ClientListener { listener, tls: None };
-    tokio::spawn(web::serve_clients(listener, pages.clone(), CancellationToken::new()));
+    tokio::spawn(http_server::serve_clients(
+        listener,
+        pages.clone(),
+        CancellationToken::new(),
+    ));
     address
 }

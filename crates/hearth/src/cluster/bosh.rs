@@ -13,10 +13,10 @@ use std::{
 use base::rpc::Handlers;
 use bytes::Bytes;
 use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Targets};
+use http_server::{Bosh, BoshCondition, BoshNodes, BoshResponse, BoxFuture};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use web::{Bosh, BoshCondition, BoshNodes, BoshResponse, BoxFuture};
 
 /// Timeout for each of the two RPCs.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,10 +1,10 @@
 //! Request that drains a server of the cluster: it hands over its sessions, then stops or restarts.
 
 use base::rpc::Handlers;
+use i18n::text;
 use nix::sys::signal::{Signal, raise};
 use ops::cluster::AfterDrain;
 use serde::{Deserialize, Serialize};
-use text::text;
 
 /// Request to drain. The answer means that it has begun.
 #[derive(Serialize, Deserialize)]

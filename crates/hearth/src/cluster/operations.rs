@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use assembly::{ClusterHost, FailedLogins, ForgetFailures};
 use base::rpc::{Request, RpcError};
 use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
+use i18n::{Text, Translatable};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
@@ -15,7 +16,6 @@ use ops::{
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
 use storage::NodeStatus;
-use text::{Text, Translatable};
 
 use super::{
     drain::Drain,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::{jobs::Runner, logging::Logs, rpc::Handlers};
 use certificates::{CertificateManager, LocalCertificates as _};
 use cluster::{ClusteredCache, FoundEntries, Search};
+use i18n::{Text, text};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
@@ -13,7 +14,6 @@ use ops::{
 };
 use router::Router;
 use serde::{Deserialize, Serialize};
-use text::{Text, text};
 
 use crate::node_metrics::NodeMetrics;
 

@@ -223,7 +223,7 @@ pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Fa
     print!(
         "{}",
         settings
-            .read::<features::Settings>()
+            .read::<im::Settings>()
             .external_services
             .secret
             .unwrap_or_default()

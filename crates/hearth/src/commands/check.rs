@@ -2,13 +2,13 @@
 
 use cli::{Client, Connection, Failure, Output};
 use diagnostics::{Finding, Level, RunningServer, ServerStatus};
+use i18n::{StaticText, Text, text};
 use ops::{
     Printout,
     cluster::ShowCluster,
     server::ShowServer,
     sources::{ListSources, Source, TestSource},
 };
-use text::{StaticText, Text, text};
 
 use crate::{
     config::{Configuration, DataDir, Problems, warnings},

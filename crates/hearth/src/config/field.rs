@@ -1,7 +1,7 @@
 //! A field of the configuration, with the name, description and range of its key.
 
 use base::settings::{BadValue, Kind, Slot, Value};
-use text::Translatable;
+use i18n::Translatable;
 
 use crate::config::Config;
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use base::settings::{Check, Kind};
 use cluster::discovery::HostPorts;
+use i18n::StaticText;
 use protocol::Jid;
-use text::StaticText;
 
 use super::{Config, Ports};
 use crate::config::field::Setting;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::Origin;
 

@@ -4,8 +4,8 @@
 use std::os::unix::fs::PermissionsExt;
 
 use base::settings::{Applies, Catalogue, Check, Declaration, Kind, Value};
+use i18n::StaticText;
 use tempfile::TempDir;
-use text::StaticText;
 
 use super::*;
 

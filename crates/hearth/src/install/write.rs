@@ -7,8 +7,8 @@ use std::{
 };
 
 use base::settings::Value;
+use i18n::{Text, text};
 use logins::Written;
-use text::{Text, text};
 
 use crate::config::{is_toml, to_toml};
 

@@ -9,6 +9,7 @@ use backup::{BackupSettings, LastBackup};
 use base::metrics::{Exporter, Scrape};
 use cluster::{Cluster, ClusteredCache};
 use diagnostics::HealthMonitor;
+use http_server::Readiness;
 use ops::{
     Services,
     cluster::{ClusterSummary, Clustering, NodeState},
@@ -16,7 +17,6 @@ use ops::{
 };
 use router::Router;
 use transport::Certificates;
-use web::Readiness;
 
 use super::services::Startup;
 use crate::node_metrics::{NodeMetrics, cpu_micros};

@@ -21,13 +21,13 @@ use std::sync::Arc;
 use anyhow::Context;
 use assembly::Platform;
 use base::{logging::Logs, metrics::Exporter};
-use features::UploadService;
+use http_server::Readiness;
+use im::UploadService;
 use logins::Setup;
 use ops::chat_page::ChatPage;
 use storage::Storage;
 use tokio::sync::Notify;
 use transport::{ConnectionLimiter, ConnectionLimits};
-use web::Readiness;
 
 use crate::{
     config::{Configuration, DataDir, DataDirLock, Sources, warnings},
@@ -173,7 +173,9 @@ impl Server {
 /// Limits on connections. HTTP proxies have no limit per address, because their clients have.
 fn connection_limits(values: &base::settings::Values) -> ConnectionLimits {
     let mut limits: ConnectionLimits = values.read();
-    limits.unlimited.extend(values.read::<web::HttpSettings>().proxies);
+    limits
+        .unlimited
+        .extend(values.read::<http_server::HttpSettings>().proxies);
     limits
         .unlimited
         .extend(values.read::<auth::Settings>().trusted_networks);

@@ -10,13 +10,13 @@ use base::{logging::Logs, metrics::Exporter};
 use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
 use cluster::secrets::{KeyStatus, KeyWatch};
 use diagnostics::{StoredState, self_test::SelfTester};
-use features::proxy65::Proxy;
+use http_server::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
+use im::proxy65::Proxy;
 use logins::Setup;
 use ops::{Services, sessions::LocalSessions};
 use rustls::ServerConfig;
 use tokio::{net::TcpListener, sync::Notify};
 use transport::{ConnectionLimiter, Listener};
-use web::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
 
 use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
@@ -146,7 +146,7 @@ impl Startup<'_> {
         for listener in listeners {
             let listener = self.http_listener(listener, None);
             self.background
-                .spawn(|stop| web::serve(listener, challenges.clone(), CHALLENGE_LIMITS, stop));
+                .spawn(|stop| http_server::serve(listener, challenges.clone(), CHALLENGE_LIMITS, stop));
         }
     }
 
@@ -191,7 +191,7 @@ impl Startup<'_> {
             for listener in listeners {
                 let listener = self.http_listener(listener, tls.clone());
                 self.background
-                    .spawn(|stop| web::serve(listener, pages.clone(), HttpLimits::default(), stop));
+                    .spawn(|stop| http_server::serve(listener, pages.clone(), HttpLimits::default(), stop));
             }
         }
         Ok(Console {
@@ -315,7 +315,7 @@ impl Startup<'_> {
             self.links.files.job(),
             xmpp.server.rooms().job(&xmpp.server.router),
         ];
-        jobs.extend(features::jobs(&xmpp.server.router, &xmpp.server.feature_settings));
+        jobs.extend(im::jobs(&xmpp.server.router, &xmpp.server.feature_settings));
         jobs.extend(services.jobs());
         jobs.push(certificates::expiry_job(services));
         background.spawn(|stop| statistics.finish(stop));

@@ -4,10 +4,10 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
+use http_server::{ClientListener, ClientPages, DirectTlsPorts};
 use logins::self_service::{SelfService, SelfServiceSettings};
 use ops::Services;
 use transport::{Listener, TlsServer, TlsSettings, TrustAnchors};
-use web::{ClientListener, ClientPages, DirectTlsPorts};
 
 use super::services::Startup;
 use crate::provider_file::HostProviderFiles;
@@ -28,14 +28,14 @@ impl Startup<'_> {
             ..store.settings.read()
         };
         let tls = TlsServer::new(&xmpp.certificates, TrustAnchors::default(), &settings)?;
-        let provider_file = web::provider_file_route(Arc::new(HostProviderFiles {
+        let provider_file = http_server::provider_file_route(Arc::new(HostProviderFiles {
             router: Arc::clone(&xmpp.server.router),
             features: Arc::clone(&xmpp.server.feature_settings),
             files: self.links.files.clone(),
             http: Arc::clone(&self.http_settings),
         }));
         let for_users = store.settings.live_from(|values| SelfServiceSettings {
-            allows_password_change: values.read::<features::Settings>().registration.password_change,
+            allows_password_change: values.read::<im::Settings>().registration.password_change,
             ..values.read()
         });
         let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));
@@ -52,7 +52,7 @@ impl Startup<'_> {
                     clients: self.addresses.c2s_tls.first().map(SocketAddr::port),
                     servers: self.addresses.s2s_tls.first().map(SocketAddr::port),
                 },
-                others: web::file_routes(self.links.files.clone(), tasks)
+                others: http_server::file_routes(self.links.files.clone(), tasks)
                     .merge(user_pages)
                     .merge(::api::room_webhook_router(Arc::clone(services), tasks))
                     .merge(provider_file.clone()),
@@ -67,7 +67,7 @@ impl Startup<'_> {
                 };
                 self.node
                     .core
-                    .spawn_when_active(web::serve_clients(listener, pages, stop));
+                    .spawn_when_active(http_server::serve_clients(listener, pages, stop));
             }
         }
         Ok(())

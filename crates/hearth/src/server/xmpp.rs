@@ -7,8 +7,8 @@ use assembly::{Clients, Federation, Parts, Platform, Server};
 use auth::{PepperReply, TokenPepper};
 use base::settings::Current;
 use certificates::{Authorities, CertificateManager};
+use http_server::Bosh;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
-use web::Bosh;
 
 use super::store::Store;
 use crate::{config::Configuration, statistics::MessageCounts, wiring};
@@ -22,7 +22,7 @@ pub(super) struct Xmpp {
     pub(super) certificates: Arc<Certificates>,
     pub(super) certificate_manager: CertificateManager,
     pub(super) tls: TlsServer,
-    pub(super) sources: Arc<sources::Sources>,
+    pub(super) sources: Arc<auth_backends::Sources>,
     pub(super) integrations: Arc<integrations::Integrations>,
     pub(super) event_node: integrations::EventNode,
     /// Ad-hoc commands. They are served once the console's services exist.

@@ -1,13 +1,13 @@
 //! An account as one line of JSON: the format for moving accounts between servers and for creating them in bulk.
 
 use auth::PasswordError;
+use i18n::text;
 use ops::{
     OpsError,
     accounts::{Lock, Password},
 };
 use serde::{Deserialize, Serialize};
 use storage::{Account, Credentials};
-use text::text;
 
 use super::password_keys;
 use crate::xep0227::Keys;

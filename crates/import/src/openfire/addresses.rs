@@ -1,9 +1,9 @@
 //! Addresses in Openfire's data. They get the new domain, if there is one.
 
 use data_encoding::{BASE32HEX, HEXLOWER};
+use i18n::{Text, text};
 use md5::{Digest as _, Md5};
 use protocol::{Element, Jid, element::Node, jid::escaping::localpart};
-use text::{Text, text};
 
 use crate::openfire::{
     Options,

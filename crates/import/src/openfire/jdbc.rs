@@ -1,7 +1,7 @@
 //! Addresses of databases as Java writes them.
 
+use i18n::{Text, text};
 use percent_encoding::percent_decode_str;
-use text::{Text, text};
 use url::Url;
 
 /// Converts an address such as `jdbc:mysql://db/openfire?user=a`. Returns the URL for this server, and the password.

@@ -6,9 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use i18n::{StaticText, Text, text};
 use protocol::Element;
 use storage::ForeignDatabase;
-use text::{StaticText, Text, text};
 
 use crate::{
     openfire::{

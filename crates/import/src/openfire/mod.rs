@@ -31,8 +31,8 @@ mod transfer;
 
 use std::{ops::RangeInclusive, path::PathBuf, sync::Arc};
 
+use i18n::{StaticText, Text, text};
 use parking_lot::Mutex;
-use text::{StaticText, Text, text};
 
 use crate::records::{Batch, Outcome};
 use addresses::Addresses;

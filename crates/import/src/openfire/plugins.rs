@@ -1,6 +1,6 @@
 //! What becomes of Openfire's plugins. Each is known by its file, or by its row in `ofVersion`.
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 /// Says what becomes of the plugin with this name, in lower case.
 pub(crate) fn fate(name: &str) -> Text {

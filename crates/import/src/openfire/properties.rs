@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use i18n::{Text, text};
 use protocol::Element;
-use text::{Text, text};
 
 use crate::openfire::{security::Security, tables::Tables};
 

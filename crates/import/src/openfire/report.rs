@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use i18n::Text;
 use serde::Serialize;
-use text::Text;
 
 use crate::records::{Category, Fate, Note, Outcome};
 

@@ -11,9 +11,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use blowfish::Blowfish;
 use cbc::cipher::{BlockModeDecrypt as _, InnerIvInit as _, KeyIvInit as _, block_padding::Pkcs7};
 use data_encoding::HEXLOWER_PERMISSIVE;
+use i18n::{Text, text};
 use protocol::Element;
 use sha1::{Digest as _, Sha1};
-use text::{Text, text};
 
 use crate::openfire::location::read_xml;
 

@@ -12,8 +12,8 @@ use std::{
     sync::Arc,
 };
 
+use i18n::{Text, text};
 use jiff::Timestamp;
-use text::{Text, text};
 
 /// The tables that are read.
 const WANTED: &str = "jiveversion ofversion ofid ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \

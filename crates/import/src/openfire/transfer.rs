@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use text::{Text, text};
+use i18n::{Text, text};
 use tokio::sync::mpsc;
 
 use crate::{

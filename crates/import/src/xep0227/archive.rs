@@ -14,7 +14,7 @@ use storage::{
     AccountId, ArchiveFilter, LogDirection, LogId, PageEnd, ServerClock, Storage, StorageError, StoredMessage,
 };
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 use super::{
     Omissions, limits,

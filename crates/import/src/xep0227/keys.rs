@@ -3,10 +3,10 @@
 use std::fmt;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use i18n::{Text, text};
 use protocol::Element;
 use serde::{Deserialize, Serialize};
 use storage::{Credentials, ScramKeys};
-use text::{Text, text};
 
 use super::{AccountData, SCRAM};
 

@@ -1,6 +1,6 @@
 //! Notes about data that an import leaves out.
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 /// Maximum number of notes for one account. A file can have any number of errors.
 const LISTED_MAX: usize = 100;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use i18n::text;
 use jiff::Timestamp;
 use ops::export::{items_element, published_items};
 use protocol::{
@@ -18,7 +19,6 @@ use storage::{
     AccountId, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubAffiliation, PubsubItem, PubsubNode, PubsubSubscription,
     Storage, StorageError,
 };
-use text::text;
 
 use super::{Omissions, pep, read::shown};
 

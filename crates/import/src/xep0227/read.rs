@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use i18n::{Text, Translatable, text};
 use protocol::{Element, Jid, Kind, PresenceType, Stanza, element::Node, ns, xep::delay::Delay};
 use storage::{Lock, RosterItem, Subscription};
-use text::{Text, Translatable, text};
 
 use super::{AccountData, Omissions, SCRAM, archive, keys, nodes, parse_leniently, pep};
 

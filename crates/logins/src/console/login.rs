@@ -8,6 +8,7 @@ use auth::{
     admission::{EntryPoint, Grant, Subject},
     totp,
 };
+use i18n::{Text, Translatable, text};
 use ops::{
     Actor, OpsError, Role,
     access::{Token, decrypt_secret, recovery, without_spaces},
@@ -17,7 +18,6 @@ use ops::{
 };
 use protocol::{Jid, sasl::FailureCondition};
 use storage::{AccountId, PendingConsoleLogin};
-use text::{Text, Translatable, text};
 
 use super::{LoginError, LoginStep, Logins};
 

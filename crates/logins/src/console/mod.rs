@@ -22,6 +22,7 @@ use auth::{
 };
 use base::limits::KeyedRate;
 use cluster::secrets::Sealing;
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use ops::{
     Actor, OpsError, Role, Services, Subsystem,
@@ -30,7 +31,6 @@ use ops::{
 };
 use protocol::Jid;
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
-use text::{Text, Translatable, text};
 
 use failed::FailedLogins;
 
@@ -117,7 +117,7 @@ impl Translatable for LoginError {
     }
 }
 
-text::impl_display!(LoginError);
+i18n::impl_display!(LoginError);
 
 impl Subsystem for Logins {}
 

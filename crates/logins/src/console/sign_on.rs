@@ -3,10 +3,10 @@
 use std::{net::IpAddr, time::Instant};
 
 use auth::admission::{EntryPoint, Subject, on_behalf_of};
+use auth_backends::{Attempt, SignedOn, SourceError};
 use base::limits::{Bound, Limit, Rate, Unit};
+use i18n::{Translatable, text};
 use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
-use sources::{Attempt, SignedOn, SourceError};
-use text::{Translatable, text};
 
 use super::{LoginError, LoginStep, Logins, login::unavailable};
 
@@ -25,7 +25,7 @@ pub(crate) const SIGN_ONS: Limit = Limit {
 /// provider.
 ///
 /// # Errors
-/// As [`sources::Sources::finish_sign_on`], and if this IP address has come too often.
+/// As [`auth_backends::Sources::finish_sign_on`], and if this IP address has come too often.
 #[crate::boxed]
 pub async fn finish_sign_on(
     services: &Services,

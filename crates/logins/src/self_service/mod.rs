@@ -21,6 +21,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use auth::admission::{EntryPoint, Grant, Subject};
+use auth_backends::SignedOn;
 use base::{
     limits::{Bound, KeyedRate, Limit, Rate, Unit},
     settings::Properties,
@@ -33,7 +34,6 @@ use ops::{
     prelude::*,
 };
 use protocol::{Jid, sasl::FailureCondition};
-use sources::SignedOn;
 use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};

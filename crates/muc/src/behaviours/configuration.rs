@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use i18n::StaticText;
 use protocol::{
     Condition, Element, Jid, PresenceType, StanzaError, ns,
     xep::{
@@ -9,7 +10,6 @@ use protocol::{
         muc::Affiliation,
     },
 };
-use text::StaticText;
 
 use super::{destruction, leave, membership};
 use crate::{

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use i18n::counted;
 use protocol::{
     Condition, ErrorType, Jid, MessageType, Stanza, StanzaError,
     xep::{
@@ -9,7 +10,6 @@ use protocol::{
         muc::{REQUEST_FORM, Role},
     },
 };
-use text::counted;
 
 use super::roles;
 use crate::{notification::Notification, occupants::Occupant, rights::Right, room_request::RoomRequest};

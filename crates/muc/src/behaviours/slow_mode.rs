@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use i18n::counted;
 use jiff::Timestamp;
 use protocol::{Condition, ErrorType, Jid, StanzaError, ns};
-use text::counted;
 
 use crate::{rights::Right, room_request::RoomRequest};
 

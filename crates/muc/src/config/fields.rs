@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use i18n::StaticText;
 use protocol::xep::muc::Role;
-use text::StaticText;
 
 use super::{Audience, Config};
 

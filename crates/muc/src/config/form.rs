@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use i18n::StaticText;
 use protocol::{
     Condition, Element, StanzaError,
     element::Node,
@@ -13,7 +14,6 @@ use protocol::{
     },
 };
 use storage::RoomConfig;
-use text::StaticText;
 
 use super::{
     Config,

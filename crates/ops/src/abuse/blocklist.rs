@@ -540,7 +540,7 @@ pub(super) fn parsed(address: &str) -> Result<Jid, OpsError> {
 fn no_address(address: &str) -> OpsError {
     OpsError::Field(text!(
         "{address} is neither an address such as name@example.org nor a domain",
-        address = text::quoted(address)
+        address = i18n::quoted(address)
     ))
 }
 

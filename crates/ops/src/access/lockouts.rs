@@ -3,8 +3,8 @@
 use std::{collections::HashMap, net::IpAddr};
 
 use auth::{LimitedSource, LoginKind};
+use i18n::quoted;
 use storage::{AccountId, HostId};
-use text::quoted;
 
 use crate::operation::prelude::*;
 

@@ -1,9 +1,9 @@
 //! Contacts and blocked addresses of an account. Changes follow the same rules as those from the account's own clients,
 //! and all its clients are notified.
 
+use i18n::quoted;
 use protocol::{Element, Jid, ns};
 use storage::RosterItem;
-use text::quoted;
 
 use super::account_change;
 use crate::{

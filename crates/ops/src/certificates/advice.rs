@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 
+use i18n::{Text, text};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use text::{Text, text};
 use utoipa::ToSchema;
 
 use super::{CertificateSource, ChainTrust, Expiry, HostCertificate};

@@ -4,9 +4,9 @@
 use crate::accounts::Password;
 use crate::operation::micros;
 use clap::ValueEnum;
+use i18n::Text;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use text::Text;
 use utoipa::ToSchema;
 
 /// Certificate that a server presents for one of its hosts.

@@ -4,8 +4,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base::jobs::{Done, HOUR, Job};
+use i18n::StaticText;
 use storage::{OutageCause, Slowness, Storage};
-use text::StaticText;
 
 use super::{FailedServer, NodeMetrics, OutageTime, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};

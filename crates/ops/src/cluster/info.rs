@@ -176,7 +176,7 @@ impl Translatable for NodeState {
     }
 }
 
-text::impl_display!(NodeState);
+i18n::impl_display!(NodeState);
 
 #[cfg(test)]
 mod tests {

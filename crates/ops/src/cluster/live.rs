@@ -2,10 +2,10 @@
 
 use std::{net::IpAddr, pin::Pin};
 
+use i18n::{Text, text};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::{NodeStatus, Slowness};
-use text::{Text, text};
 use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};

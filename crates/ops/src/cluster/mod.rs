@@ -33,9 +33,9 @@ use std::{
     time::Duration,
 };
 
+use i18n::Translatable;
 use jiff::Timestamp;
 use storage::{NodeStatus, Server, Storage, StorageError};
-use text::Translatable;
 
 pub use self::{
     caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, outages::*, report::*, slow::*,

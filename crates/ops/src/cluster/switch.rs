@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use i18n::StaticText;
 use storage::{DatabaseKind, NodeStatus};
-use text::StaticText;
 use tokio::time::Instant;
 
 use super::{NodeState, RefusedServer};

@@ -5,8 +5,8 @@ mod members;
 
 use std::fmt;
 
+use i18n::StaticText;
 use storage::{GroupConfig, Groups as Stored, HostId, ShownTo};
-use text::StaticText;
 
 pub use members::*;
 

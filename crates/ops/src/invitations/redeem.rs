@@ -8,13 +8,13 @@ use auth::{
     admission::{EntryPoint, Subject},
 };
 use base::settings::Properties;
+use i18n::{Translatable, text};
 use protocol::{
     Element, Jid, ns,
     stream::tree,
     xep::pre_auth::{register_uri, roster_uri},
 };
 use storage::{AccountId, Invitation, InvitationPurpose, Storage};
-use text::{Translatable, text};
 use transport::PublicUrl;
 
 use crate::{OpsError, accounts::Password, lookup::account_address, sessions::SessionControl};

@@ -1,8 +1,8 @@
 //! IDs and times in requests and results.
 
+use i18n::text;
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, de::Error as _};
-use text::text;
 
 use crate::OpsError;
 

@@ -32,9 +32,9 @@ pub mod prelude {
 
     pub use base::jobs::{Done, HOUR, Job, MINUTE};
     pub use clap::{Args, ValueEnum};
+    pub use i18n::{StaticText, Text, Translatable, counted, text};
     pub use jiff::Timestamp;
     pub use serde::{Deserialize, Serialize};
-    pub use text::{StaticText, Text, Translatable, counted, text};
     pub use utoipa::ToSchema;
 
     pub(crate) use super::fields::{in_future, read_time};

@@ -1,7 +1,7 @@
 //! Pages of lists.
 
+use i18n::text;
 use serde::{Deserialize, Serialize};
-use text::text;
 use utoipa::ToSchema;
 
 use crate::OpsError;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sources::redact_urls;
+use auth_backends::redact_urls;
 use storage::{Audit, NewValue, Scope};
 
 use super::{

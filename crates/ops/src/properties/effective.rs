@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use i18n::{Text, text};
 use storage::Scope;
-use text::{Text, text};
 
 use super::{Properties, secrets::DecryptedValue};
 use crate::OpsError;

@@ -1,6 +1,6 @@
 //! History of property changes, and undo.
 
-use sources::redact_urls;
+use auth_backends::redact_urls;
 use storage::{Audit, Scope};
 
 use super::{

@@ -26,9 +26,9 @@ use std::{
 
 use ::cluster::secrets::Sealing;
 use arc_swap::ArcSwap;
+use auth_backends::redact_urls;
 use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
-use sources::redact_urls;
 use storage::{Audit, Scope, Storage};
 
 use crate::{access::address_blocked, cluster, operation::prelude::*};

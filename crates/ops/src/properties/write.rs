@@ -1,7 +1,7 @@
 //! The one path by which operations change the value of a property.
 
+use auth_backends::redact_urls;
 use base::settings::Definition;
-use sources::redact_urls;
 use storage::{Audit, NewValue, Scope};
 
 use crate::{openfire_api, operation::prelude::*, rooms::require_no_service_at};

@@ -2,10 +2,10 @@
 
 use std::{future::ready, pin::Pin};
 
+use i18n::{Text, text};
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use router::RequestError;
 use storage::LogId;
-use text::{Text, text};
 
 use crate::{OpsError, sessions::error_text};
 

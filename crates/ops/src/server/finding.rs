@@ -1,6 +1,6 @@
 //! Check results, as the console shows them.
 
-use text::Text;
+use i18n::Text;
 
 /// Result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]

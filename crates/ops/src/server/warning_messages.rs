@@ -61,7 +61,7 @@ fn warnings_text(warnings: impl Iterator<Item = Finding>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use text::text;
+    use i18n::text;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use i18n::quoted;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::{Delivery, Router, Session};
-use text::quoted;
 
 use super::Silent;
 use crate::operation::prelude::*;

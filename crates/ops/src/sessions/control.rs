@@ -3,10 +3,10 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use antispam::{Antispam, Released, Removed, SenderList};
+use i18n::Text;
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
 use router::{FoundTraces, RequestError, Router, Share, TraceQuery};
 use storage::{AccountId, Clock, HostId, SystemClock};
-use text::Text;
 
 use crate::{OpsError, abuse::REMOVAL_TIMEOUT, sessions::SessionInfo};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use auth_backends::{KINDS, Kind, SourceConfig, SourceReport, redact_urls};
 use base::settings::{Value, is_secret_name};
-use sources::{KINDS, Kind, SourceConfig, SourceReport, redact_urls};
 use storage::Audit;
 
 use super::{Hosts, entry, find, stored};
@@ -165,7 +165,7 @@ pub(crate) async fn remove_all(cx: Call<'_>, host: &str) -> Result<(), OpsError>
         .properties
         .values()
         .await?
-        .read::<sources::Settings>()
+        .read::<auth_backends::Settings>()
         .by_host()
         .contains_key(host)
     {

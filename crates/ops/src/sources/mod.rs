@@ -1,4 +1,4 @@
-//! Sources of accounts, such as an LDAP directory. The crate `sources` does the work.
+//! Sources of accounts, such as an LDAP directory. The crate `auth_backends` does the work.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -11,13 +11,13 @@ mod relink;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use auth_backends::{Settings, SourceConfig, redact_urls};
 use base::settings::{Value, Values};
-use sources::{Settings, SourceConfig, redact_urls};
 use storage::Audit;
 
+pub use auth_backends::{Attempt, KINDS, Kind, LeftOut, ProviderName, SignedOn, SourceError, SourceReport};
 pub use change::*;
 pub use relink::RelinkSource;
-pub use sources::{Attempt, KINDS, Kind, LeftOut, ProviderName, SignedOn, SourceError, SourceReport};
 
 use crate::{operation::prelude::*, properties::Property};
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use text::{Text, Translatable, text};
+use i18n::{Text, Translatable, text};
 
 use crate::jid::stringprep::{Profile, prepare};
 
@@ -30,7 +30,7 @@ impl Translatable for BadPassword {
     }
 }
 
-text::impl_display!(BadPassword);
+i18n::impl_display!(BadPassword);
 
 /// Normalises a password before hashing, so that it does not depend on the keyboard or client.
 ///

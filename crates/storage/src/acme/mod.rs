@@ -6,8 +6,8 @@ mod orders;
 use std::sync::Arc;
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
 use crate::{Clock, StorageError};

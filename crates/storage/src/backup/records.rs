@@ -1,8 +1,8 @@
 //! The list of backups, and of restores of single accounts and rooms. All servers see the same.
 
+use i18n::Text;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use text::Text;
 
 use super::Backups;
 use crate::StorageError;

@@ -1,6 +1,6 @@
 //! The cluster's row. It decides which cluster exists, who its members are, and how long its lease lasts.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
 use crate::StorageError;

@@ -1,7 +1,7 @@
 //! Registry of all servers that share this database, with or without clustering.
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
 use crate::db::{Row, Sql, Transaction, args, key, timed};

@@ -5,10 +5,10 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
+use i18n::text;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlSslMode};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions as _, Executor as _, MySqlConnection, Row as _};
-use text::text;
 
 use crate::{DatabaseKind, StorageError};
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use i18n::text;
 use parking_lot::Mutex;
 use sqlx::postgres::PgConnectOptions;
-use text::text;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::warn;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use text::{Text, text};
+use i18n::{Text, text};
 use tracing::warn;
 
 use super::{Connection, Db, args};

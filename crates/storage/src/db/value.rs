@@ -1,7 +1,7 @@
 //! Statement parameters: integers, texts and bytes, each of which may be NULL.
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use crate::StorageError;
 

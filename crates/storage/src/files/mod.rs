@@ -13,9 +13,9 @@ mod self_test;
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
-use text::StaticText;
 
 use crate::{
     AccountId, Events, HostId, ServerClock, StorageError,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::Files;
 use crate::StorageError;

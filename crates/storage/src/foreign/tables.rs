@@ -1,8 +1,8 @@
 //! Reads whole tables of another program, for an import.
 
 use futures_util::TryStreamExt as _;
+use i18n::{Text, text};
 use sqlx::{AssertSqlSafe, Column as _, Executor as _, Row as _};
-use text::{Text, text};
 
 use super::{Connection, ForeignDatabase, failed};
 

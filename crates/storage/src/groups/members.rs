@@ -1,6 +1,6 @@
 //! Members of groups.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::{GroupNumber, Groups};
 use crate::db::{Sql, Transaction, args};

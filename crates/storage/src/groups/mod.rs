@@ -11,9 +11,9 @@ mod shared;
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
 pub(crate) use members::{IS_MEMBER, MARK_GROUPS_CHANGED};
-use text::StaticText;
 
 pub use members::{Member, Membership};
 pub use shared::{SharedGroup, SharedGroups};

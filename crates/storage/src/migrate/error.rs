@@ -1,6 +1,6 @@
 //! Reasons why this program cannot use the tables of a database.
 
-use text::{Text, Translatable, text};
+use i18n::{Text, Translatable, text};
 
 /// The tables do not fit this program. Its message says why, and what to do. The database is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -83,4 +83,4 @@ impl Translatable for SchemaError {
     }
 }
 
-text::impl_display!(SchemaError);
+i18n::impl_display!(SchemaError);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use super::members::{AFFILIATIONS, SUBSCRIPTION_COUNT, SUBSCRIPTIONS, read_count};
 use super::{NodeOwner, NodeOwnerId, NodeRelation, Pubsub, PubsubAffiliation, PubsubNode, PubsubSubscription, node};

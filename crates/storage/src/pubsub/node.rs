@@ -1,7 +1,7 @@
 //! Nodes.
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 use super::Pubsub;
 use crate::db::{MAX_PART_BYTES, Row, Sql, args, key};

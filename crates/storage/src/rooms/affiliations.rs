@@ -1,6 +1,6 @@
 //! Affiliations of users with rooms, and reserved nicknames.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::{RoomNumber, Rooms};
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, key};

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::{RoomAffiliation, RoomNumber, Rooms};
 use crate::db::{Row, args};

@@ -1,6 +1,6 @@
 //! XEP-0317: titles that rooms give to people.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::{RoomNumber, Rooms};
 use crate::db::{MAX_JID_BYTES, args, key};

@@ -32,8 +32,8 @@ mod webhooks;
 
 use std::sync::Arc;
 
+use i18n::StaticText;
 use jiff::Timestamp;
-use text::StaticText;
 
 pub use affiliations::RoomAffiliation;
 pub use bookmarks::{GroupBookmark, GroupRoom};

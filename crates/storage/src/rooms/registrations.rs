@@ -1,6 +1,6 @@
 //! Rooms of other servers and of components from which an account wants messages while it is absent.
 
-use text::StaticText;
+use i18n::StaticText;
 
 use super::Rooms;
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, args, key};

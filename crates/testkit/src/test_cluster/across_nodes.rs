@@ -8,8 +8,8 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use features::LiveSettings;
 use futures_util::future::BoxFuture;
+use im::LiveSettings;
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::{Feature, Router};

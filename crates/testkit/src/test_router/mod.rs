@@ -11,7 +11,7 @@ use std::{
 
 use assembly::{Parts, Platform, Server};
 use auth::Authenticator;
-use features::{LiveSettings, Settings};
+use im::{LiveSettings, Settings};
 use protocol::{Jid, Stanza};
 use router::{Account, ClientInfo, ConflictPolicy, Feature, Router, Session};
 use storage::{Credentials, Options};
@@ -53,7 +53,7 @@ impl Harness {
         Self::in_new_folder(settings, bounds, None).await
     }
 
-    /// Opens a router with one more feature, which is not in the crate `features`.
+    /// Opens a router with one more feature, which is not in the crate `im`.
     pub async fn adding(feature: Arc<dyn Feature>) -> Self {
         Self::in_new_folder(Settings::default(), router::Settings::default(), Some(feature)).await
     }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use i18n::Text;
 use jiff::Timestamp;
 use storage::{
     BackupRecord, Backups, Extract, ExtractOf, FilePlace, Options, RestoreRecord, RestoreReport, RoomConfig, Storage,
     StoredFile, ValueOwner,
 };
 use testkit::databases::{Kind, fresh};
-use text::Text;
 
 use crate::Fixture;
 

@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use ::sources::SignedOn;
 use auth::{
     LoginAttempt, LoginKind, Refusal, Screening,
     admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
 };
+use auth_backends::SignedOn;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::LocalBoxFuture;
 use logins::{LoginStep, Logins, Setup, self_service::SelfService};

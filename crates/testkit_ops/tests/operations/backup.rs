@@ -11,6 +11,7 @@ use backup::{
     },
 };
 use futures_util::StreamExt;
+use i18n::Text;
 use ops::{
     OpsError, Page, Role,
     accounts::DeleteAccount,
@@ -26,7 +27,6 @@ use testkit::{
     s3::S3Server,
     uploads::Uploads,
 };
-use text::Text;
 
 use crate::{Fixture, administrator, fixture, local};
 

@@ -8,6 +8,7 @@ use storage::SystemClock;
 use testkit_ops::definition;
 
 use base::settings::{Kind, Value};
+use i18n::{Text, text};
 use ops::{
     OpsError, Services,
     cluster::{
@@ -19,7 +20,6 @@ use ops::{
 };
 use storage::{Audit, NewServer, NodeStatus, Options, Scope, ServerState, Storage};
 use testkit::databases::{self, TestDatabase};
-use text::{Text, text};
 
 use crate::{local, permissions};
 

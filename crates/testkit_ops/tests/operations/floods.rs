@@ -2,11 +2,11 @@
 
 use std::{future::poll_fn, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
-use ::sources::{AccountSource, Answer, Attempt, Person, SourceError};
 use auth::{
     Applicant, ConnectionInfo, LoginKind, Step,
     admission::{EntryPoint, on_behalf_of},
 };
+use auth_backends::{AccountSource, Answer, Attempt, Person, SourceError};
 use futures_util::future::join_all;
 use logins::{Logins, Setup, self_service::SelfService};
 use ops::{

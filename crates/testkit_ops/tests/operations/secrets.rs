@@ -5,6 +5,7 @@ use testkit_ops::MemoryKeyStore;
 
 use base::settings::{Check, Kind, Value};
 use cluster::secrets::{KeyStore, Sealing, SecretKey};
+use i18n::StaticText;
 use ops::{
     OpsError, Page,
     audit::ListAuditLog,
@@ -14,7 +15,6 @@ use ops::{
     },
 };
 use storage::{Audit, NewServer, NodeStatus, Scope, ServerState};
-use text::StaticText;
 
 use crate::{Fixture, fixture, local};
 

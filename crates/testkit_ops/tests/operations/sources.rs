@@ -1,11 +1,11 @@
 //! Sources of accounts: their order, and who may change them.
 
+use auth_backends::{AccountSource, Answer, Person, SourceError};
 use base::settings::{Catalogue, Value};
 use ops::{
     Actor, OpsError, Role,
     sources::{ListSources, RemoveSource, SetSource, SourceChange},
 };
-use sources::{AccountSource, Answer, Person, SourceError};
 
 use crate::{Fixture, fixture, local};
 
@@ -44,7 +44,7 @@ impl Fixture {
 }
 
 async fn with_properties() -> Fixture {
-    let definitions = Catalogue::default().with::<sources::Settings>();
+    let definitions = Catalogue::default().with::<auth_backends::Settings>();
     fixture()
         .await
         .with(|parts| parts.definitions = definitions.iter().cloned().collect())

@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use i18n::{Text, text};
 use ops::{
     Actor, OpsError, Role, Services,
     cluster::LocalClusterState,
@@ -15,7 +16,6 @@ use ops::{
 };
 use storage::{Credentials, NodeStatus, ServerState};
 use testkit::databases::Kind;
-use text::{Text, text};
 
 use crate::{
     administrator,

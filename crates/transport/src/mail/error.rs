@@ -1,6 +1,6 @@
 //! Errors of mail.
 
-use text::{Text, Translatable};
+use i18n::{Text, Translatable};
 
 /// A mail was not sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,4 +12,4 @@ impl Translatable for MailError {
     }
 }
 
-text::impl_display!(MailError);
+i18n::impl_display!(MailError);

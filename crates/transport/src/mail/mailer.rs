@@ -9,6 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use i18n::{quoted, text};
 use lettre::{
     Address, AsyncSmtpTransport, AsyncTransport, Tokio1Executor,
     address::Envelope,
@@ -19,7 +20,6 @@ use lettre::{
         extension::ClientId,
     },
 };
-use text::{quoted, text};
 use tokio::time::timeout;
 
 use crate::mail::{Encryption, MailError, Settings, message};

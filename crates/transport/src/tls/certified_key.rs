@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use i18n::{StaticText, Text, Translatable, text};
 use rustls::crypto::aws_lc_rs;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::{self, PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use text::{StaticText, Text, Translatable, text};
 
 use super::certificate_info::CertificateInfo;
 use super::certificates::ascii;
@@ -153,7 +153,7 @@ impl Translatable for CertificateError {
     }
 }
 
-text::impl_display!(CertificateError);
+i18n::impl_display!(CertificateError);
 
 impl CertificateFiles {
     /// Paths of chain and key, not preferred for any domain.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use i18n::{Text, Translatable, text};
 use rustls::RootCertStore;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, UnixTime};
-use text::{Text, Translatable, text};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
@@ -58,7 +58,7 @@ impl Translatable for ChainError {
     }
 }
 
-text::impl_display!(ChainError);
+i18n::impl_display!(ChainError);
 
 /// Checks that each certificate is followed by its issuer's.
 ///

@@ -5,8 +5,8 @@ use std::time::Duration;
 use base::rpc::{Request, RpcError};
 use bytes::Bytes;
 use cluster::{NodeId, Targets};
+use i18n::Text;
 use serde::{Deserialize, Serialize};
-use text::Text;
 
 use crate::engine::nodes::World;
 

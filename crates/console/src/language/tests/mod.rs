@@ -3,7 +3,7 @@
 mod sources;
 mod untranslated;
 
-use text::text;
+use i18n::text;
 
 use super::*;
 

@@ -6,10 +6,10 @@
 use std::{mem, thread, time::Duration};
 
 use futures_util::future::try_join_all;
+use i18n::{Text, Translatable, text};
 use ops::{OpsError, accounts::Made, lookup::account_address};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{AccountId, NewAccount, NewAccountData, PersonNames, StorageError, StoredMessage};
-use text::{Text, Translatable, text};
 
 use super::{incomplete, quotas::ImportQuotas};
 use crate::{

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
+use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
 use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
-use text::{StaticText, Text, text};
 
 use super::{
     Converter,

@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
+use i18n::{Text, text};
 use protocol::{
     Element,
     element::Node,
     ns,
     xep::bookmarks::{self, Bookmark},
 };
-use text::{Text, text};
 
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address, value_in};
 use crate::records::{Category, Part};

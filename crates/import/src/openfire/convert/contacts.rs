@@ -1,7 +1,7 @@
 //! Rosters (RFC 6121) and privacy lists (XEP-0016). Contacts from shared groups have no rows.
 
+use i18n::{Text, text};
 use protocol::{Element, Jid, Kind, PresenceType, Stanza, jid::escaping::localpart};
-use text::{Text, text};
 
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address, stored};
 use crate::{

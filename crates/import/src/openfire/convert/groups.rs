@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use text::{StaticText, Text, text};
+use i18n::{StaticText, Text, text};
 
 use super::{Converter, accounts::NAME_BYTES_MAX, sources::Sources, value_in};
 use crate::{

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
+use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
 use protocol::{Element, Jid, Kind, MessageType, Stanza, ns};
 use sha2::{Digest as _, Sha256};
 use storage::LogId;
-use text::{StaticText, Text, text};
 
 use super::{Converter, invalid_address, rooms, stored};
 use crate::{

@@ -14,8 +14,8 @@ mod sources;
 
 use std::collections::{BTreeSet, HashSet};
 
+use i18n::{Text, text};
 use protocol::{Element, Jid, Stanza, element::Node, jid::escaping::localpart, ns};
-use text::{Text, text};
 use tokio::sync::mpsc;
 
 use crate::{

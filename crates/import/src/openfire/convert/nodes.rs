@@ -1,5 +1,6 @@
 //! Nodes of accounts (PEP) and of the publish-subscribe service. From Openfire 4.3 on, private XML is in nodes, too.
 
+use i18n::{StaticText, Text, text};
 use protocol::{
     Element, Jid, ns,
     xep::{
@@ -7,7 +8,6 @@ use protocol::{
         pubsub::{AccessModel, Limit, NodeConfig, NodeKind, Unknown, known_nodes},
     },
 };
-use text::{StaticText, Text, text};
 
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address};
 use crate::{

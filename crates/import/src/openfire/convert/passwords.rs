@@ -1,8 +1,8 @@
 //! Passwords. A row of `ofUser` has any mix of a plain one, an encrypted one, and keys for SCRAM-SHA-1.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use i18n::{Text, text};
 use protocol::sasl::scram::{DerivedKeys, Hash};
-use text::{Text, text};
 
 use crate::{
     openfire::{Data, security::Ciphers, tables::Row},

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
 use protocol::{
     Element, Jid, MessageType, Stanza,
@@ -13,7 +14,6 @@ use protocol::{
     },
 };
 use storage::{LogId, RoomConfig};
-use text::{StaticText, Text, text};
 
 use super::{
     Converter,

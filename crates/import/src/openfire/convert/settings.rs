@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use Conversion::{Choice, Networks, Same, Seconds};
-use text::{Text, text};
+use i18n::{Text, text};
 
 use super::{
     Converter,

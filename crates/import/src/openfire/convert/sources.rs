@@ -1,6 +1,6 @@
 //! Openfire's providers for LDAP and JDBC, as sources of accounts.
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 use super::Converter;
 use crate::{

@@ -9,7 +9,7 @@ use std::{
 use encoding_rs::Encoding;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
-use text::{StaticText, Text, text};
+use i18n::{StaticText, Text, text};
 
 use super::lexer::Dialect;
 use crate::openfire::Progress;

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 use super::unreadable;
 use crate::openfire::tables::Tables;

@@ -8,7 +8,7 @@ mod parser;
 
 use std::{io, path::Path};
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 use crate::openfire::{Progress, tables::Collector};
 use lexer::Dialect;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-use text::{Text, text};
+use i18n::{Text, text};
 
 use super::{
     lexer::{Dialect, Lexer, Token, unescaped},

@@ -10,6 +10,7 @@ use std::{
     },
 };
 
+use i18n::{Text, text};
 use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
@@ -20,7 +21,6 @@ use ops::{
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList, answer},
 };
 use storage::NodeStatus;
-use text::{Text, text};
 
 use crate::FakeSessions;
 

@@ -1,0 +1,342 @@
+//! An issuer of tokens (JWT, RFC 7519): its description, its keys, and the people in its claims.
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwapOption;
+use base::settings::{Check, Properties, SHORT};
+use i18n::{StaticText, Text, text};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, errors::ErrorKind, jwk::Jwk};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use tokio::time::Instant;
+
+use crate::{
+    Identity, Person, Profile, SourceError,
+    json_client::{Encryption, JsonClient, identity_in},
+    kinds::{Network, TEXT},
+};
+
+/// Seconds by which the clocks of the issuer and of this server may differ.
+const CLOCK_SKEW_SECS: u64 = 5;
+/// Shortest time between two requests for the keys. Anybody can cause one, with a token that names an unknown key.
+const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of keys. A token that names none is tried with each.
+const KEYS_MAX: usize = 50;
+
+/// Settings that all sources with tokens have.
+#[derive(Clone, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
+pub(crate) struct ClaimSettings {
+    /// Only people with this claim can log in, for example groups=chat. Empty: everyone the issuer knows.
+    #[property("required_claim", "Required claim", text = CONDITION)]
+    required_claim: String,
+    /// For example, groups. Members of a group see each other in their rosters. Empty: groups are not imported.
+    #[property("groups_claim", "Groups claim", text = TEXT)]
+    groups_claim: String,
+    /// Other sources of this host that have the same people under the same names, such as ldap or local. People can
+    /// then log in to those accounts through this issuer.
+    #[property("accounts_of", "Also for the accounts of", list = SHORT)]
+    pub(crate) accounts_of: Vec<String>,
+    #[properties]
+    encryption: Encryption,
+}
+
+const CONDITION: Check = Check {
+    allowed: StaticText("values in the form claim=value"),
+    is_allowed: |text| text.is_empty() || text.contains('='),
+};
+
+pub(crate) struct Issuer {
+    /// The claim `iss`.
+    pub(crate) id: String,
+    /// The claim `aud` of tokens for chat. Empty: clients cannot log in with tokens.
+    pub(crate) audience: String,
+    pub(crate) settings: ClaimSettings,
+    pub(crate) client: JsonClient,
+    name_claim: String,
+    keys: KeySource,
+    published: ArcSwapOption<Published>,
+    /// Start and result of the last request for the keys.
+    last_fetch: tokio::sync::Mutex<Option<(Instant, Fetched)>>,
+}
+
+type Fetched = Result<Arc<Published>, Text>;
+
+pub(crate) enum KeySource {
+    /// The issuer's description has their address (OpenID Connect Discovery §4).
+    Discovery,
+    /// A key set at this address (RFC 7517 §5).
+    Url(String),
+    /// A secret that both sides have.
+    Secret(DecodingKey),
+}
+
+pub(crate) struct Published {
+    pub(crate) metadata: Metadata,
+    /// Keys with their ids.
+    keys: Vec<(Option<String>, DecodingKey)>,
+}
+
+/// OpenID Connect Discovery §3.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Metadata {
+    issuer: String,
+    jwks_uri: String,
+    pub(crate) authorization_endpoint: String,
+    pub(crate) token_endpoint: String,
+    pub(crate) userinfo_endpoint: Option<String>,
+    pub(crate) token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Claims(pub(crate) Map<String, Value>);
+
+impl Issuer {
+    pub(crate) fn new(
+        [id, audience, name_claim]: [&str; 3],
+        keys: KeySource,
+        settings: ClaimSettings,
+        network: Network,
+    ) -> Result<Self, Text> {
+        let client = JsonClient::new(network, settings.encryption);
+        match &keys {
+            KeySource::Discovery => drop(client.checked(id)?),
+            KeySource::Url(url) => drop(client.checked(url)?),
+            KeySource::Secret(_) => {}
+        }
+        Ok(Self {
+            id: id.to_owned(),
+            audience: audience.to_owned(),
+            name_claim: name_claim.to_owned(),
+            settings,
+            client,
+            keys,
+            published: ArcSwapOption::empty(),
+            last_fetch: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Address of its description, if it has one.
+    pub(crate) fn discovery_url(&self) -> Option<String> {
+        let url = || format!("{}/.well-known/openid-configuration", self.id.trim_end_matches('/'));
+        matches!(self.keys, KeySource::Discovery).then(url)
+    }
+
+    /// Checks signature, issuer, audience and times of a token. A bad token is a [`SourceError::Entry`].
+    pub(crate) async fn verify(&self, token: &str, audience: &str) -> Result<Claims, SourceError> {
+        let header = jsonwebtoken::decode_header(token)
+            .ok()
+            .filter(|header| header.crit.is_none());
+        let header = header.ok_or_else(|| SourceError::Entry(text!("the token is not signed in a supported way")))?;
+        let mut rules = Validation::new(header.alg);
+        rules.set_issuer(&[&self.id]);
+        rules.set_audience(&[audience]);
+        rules.set_required_spec_claims(&["exp", "iss", "aud"]);
+        (rules.leeway, rules.validate_nbf) = (CLOCK_SKEW_SECS, true);
+        let mut result = self.published().await?.decode(token, &header, &rules);
+        if result.is_none() && !matches!(self.keys, KeySource::Secret(_)) {
+            // The issuer may have a new key.
+            result = self.fetch().await?.decode(token, &header, &rules);
+        }
+        result
+            .unwrap_or_else(|| Err(text!("the token is not signed by its issuer")))
+            .map_err(SourceError::Entry)
+    }
+
+    /// The description and the keys, as they were last read. They stay valid while the issuer is away.
+    pub(crate) async fn published(&self) -> Fetched {
+        match self.published.load_full() {
+            Some(published) => Ok(published),
+            None => self.shared_fetch(false).await,
+        }
+    }
+
+    /// Reads the description and the keys again. Callers that wait together share one request.
+    pub(crate) async fn fetch(&self) -> Fetched {
+        self.shared_fetch(true).await
+    }
+
+    /// Without `needs_newest`, the keys from a request that had already begun are enough.
+    async fn shared_fetch(&self, needs_newest: bool) -> Fetched {
+        let asked_at = Instant::now();
+        let mut last = self.last_fetch.lock().await;
+        match &*last {
+            Some((_, result @ Ok(_))) if !needs_newest => return result.clone(),
+            Some((at, result)) if *at >= asked_at || (result.is_err() && asked_at.elapsed() > FETCH_INTERVAL) => {
+                return result.clone();
+            }
+            Some((at, _)) => tokio::time::sleep_until(*at + FETCH_INTERVAL).await,
+            None => {}
+        }
+        let (at, result) = (Instant::now(), self.read_published().await.map(Arc::new));
+        if let Ok(published) = &result {
+            self.published.store(Some(Arc::clone(published)));
+        }
+        last.insert((at, result)).1.clone()
+    }
+
+    async fn read_published(&self) -> Result<Published, Text> {
+        let mut metadata = Metadata::default();
+        if let Some(url) = self.discovery_url() {
+            metadata = self.client.send(&url, None, None).await?.success()?;
+            if metadata.issuer != self.id {
+                return Err(text!(
+                    "the issuer identifies itself as \"{name}\": the issuer setting must match exactly",
+                    name = metadata.issuer
+                ));
+            }
+        }
+        let keys = match &self.keys {
+            KeySource::Discovery => self.read_keys(&metadata.jwks_uri).await?,
+            KeySource::Url(url) => self.read_keys(url).await?,
+            KeySource::Secret(key) => vec![(None, key.clone())],
+        };
+        Ok(Published { metadata, keys })
+    }
+
+    async fn read_keys(&self, url: &str) -> Result<Vec<(Option<String>, DecodingKey)>, Text> {
+        #[derive(Deserialize)]
+        struct KeySet {
+            keys: Vec<Value>,
+        }
+        let set: KeySet = self.client.send(url, None, None).await?.success()?;
+        let usable = set
+            .keys
+            .into_iter()
+            .filter(|key| key["use"] != "enc")
+            .filter_map(|key| {
+                let jwk: Jwk = serde_json::from_value(key).ok()?;
+                // Everybody can read this set, and could sign with a shared secret in it.
+                let key = DecodingKey::from_jwk(&jwk)
+                    .ok()
+                    .filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+                Some((jwk.common.key_id, key))
+            });
+        let keys: Vec<_> = usable.take(KEYS_MAX).collect();
+        if keys.is_empty() {
+            return Err(text!(
+                "{url} has no public key for signatures",
+                url = crate::redact_urls(url)
+            ));
+        }
+        Ok(keys)
+    }
+
+    /// The name of the account in these claims.
+    pub(crate) fn name_in<'a>(&self, claims: &'a Claims) -> Result<&'a str, Text> {
+        let claim = &self.name_claim;
+        // At many providers, people can enter any address.
+        if claim == "email" && !claims.has("email_verified", "true") {
+            return Err(text!("the issuer has not verified the email address"));
+        }
+        let name = Some(claims.text(claim)).filter(|name| !name.is_empty());
+        name.ok_or_else(|| text!("the issuer did not send the account name claim {claim}"))
+    }
+
+    /// Fails unless these claims allow a login.
+    pub(crate) fn require_allowed(&self, claims: &Claims) -> Result<(), Text> {
+        match self.settings.required_claim.split_once('=') {
+            Some((claim, value)) if !claims.has(claim.trim(), value.trim()) => {
+                Err(text!("your organisation has not allowed you to use this chat"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The person in verified claims.
+    pub(crate) fn person(&self, claims: &Claims) -> Result<Person, Text> {
+        self.require_allowed(claims)?;
+        let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
+        // COMPAT(Keycloak, 26): it sends the path of a group.
+        let group = |name: String| name.trim_start_matches('/').to_owned();
+        Ok(Person {
+            name: self.name_in(claims)?.to_owned(),
+            profile: Profile {
+                full_name: text("name"),
+                given_name: text("given_name"),
+                family_name: text("family_name"),
+                email: text("email"),
+            },
+            groups: (!groups.is_empty()).then(|| claims.list(groups).into_iter().map(group).collect()),
+            identity: claims.identity(),
+            ..Person::default()
+        })
+    }
+}
+
+impl Published {
+    /// `None` if none of the keys has signed the token.
+    fn decode(&self, token: &str, header: &Header, rules: &Validation) -> Option<Result<Claims, Text>> {
+        // RFC 8725 §3.1: a key works only with algorithms of its own family.
+        let mut keys = self.keys.iter().filter(|(id, key)| {
+            key.family().algorithms().contains(&header.alg)
+                && (id.is_none() || header.kid.is_none() || *id == header.kid)
+        });
+        keys.find_map(|(_, key)| match jsonwebtoken::decode::<Claims>(token, key, rules) {
+            Ok(token) => Some(Ok(token.claims)),
+            Err(error) => Some(Err(match error.kind() {
+                ErrorKind::ExpiredSignature => text!("the token has expired"),
+                ErrorKind::ImmatureSignature => text!("the token is not valid yet"),
+                ErrorKind::InvalidAudience => text!("the token is for another audience"),
+                ErrorKind::InvalidIssuer => other_issuer(),
+                ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
+                    text!("the token has no valid claim {claim}")
+                }
+                _ => return None,
+            })),
+        })
+    }
+}
+
+pub(crate) fn other_issuer() -> Text {
+    text!("the token is not from an issuer that this server trusts")
+}
+
+impl Claims {
+    /// Reads the claims of a token without any check. Empty if it is no JWT.
+    pub(crate) fn unverified(token: &str) -> Self {
+        let payload = data_encoding::BASE64URL_NOPAD.decode(token.split('.').nth(1).unwrap_or_default().as_bytes());
+        serde_json::from_slice(&payload.unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// A claim by its name, or by a path such as `realm_access.roles`.
+    fn get(&self, name: &str) -> Option<&Value> {
+        self.0.get(name).or_else(|| {
+            let mut path = name.split('.');
+            let first = self.0.get(path.next()?)?;
+            path.try_fold(first, |value, step| value.get(step))
+        })
+    }
+
+    /// The identity in `sub`. Some applications send their numeric user ID there.
+    pub(crate) fn identity(&self) -> Identity {
+        identity_in(self.get("sub"))
+    }
+
+    /// Empty if the claim is missing, or no text.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn time(&self, name: &str) -> Option<jiff::Timestamp> {
+        jiff::Timestamp::from_second(self.get(name)?.as_i64()?).ok()
+    }
+
+    /// The values of a claim that may have several.
+    pub(crate) fn list(&self, name: &str) -> Vec<String> {
+        match self.get(name) {
+            None | Some(Value::Null) => Vec::new(),
+            Some(Value::Array(values)) => values.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+            Some(Value::Object(values)) => values.keys().cloned().collect(),
+            // RFC 8693 §4.2.
+            Some(Value::String(words)) if name == "scope" => words.split(' ').map(str::to_owned).collect(),
+            Some(Value::String(value)) => vec![value.clone()],
+            Some(other) => vec![other.to_string()],
+        }
+    }
+
+    pub(crate) fn has(&self, name: &str, value: &str) -> bool {
+        self.list(name).iter().any(|known| known == value)
+    }
+}

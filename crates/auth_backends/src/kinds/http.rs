@@ -1,0 +1,158 @@
+//! Accounts that a web service knows. The manual's chapter on sources has the contract.
+
+use std::collections::HashSet;
+
+use async_trait::async_trait;
+use base::settings::{Catalogue, Properties, Values};
+use i18n::{StaticText, Text, text};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, Answer, Listing, Person, Profile, SourceError,
+    account_source::ENTRIES_MAX,
+    accounts::digest,
+    json_client::{Encryption, JsonClient, URL, identity_in},
+    password_hash,
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "http",
+    label: StaticText("Web service (HTTP)"),
+    checks_passwords: true,
+    comes_first: false,
+    main_settings: 5,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
+struct Settings {
+    /// Hearth posts its requests to this address as JSON.
+    #[property("url", "Address of the service", text = URL)]
+    url: String,
+    /// Sent as a Bearer token in the Authorization header.
+    #[property("token", "Secret for the service", text = TEXT)]
+    token: String,
+    /// Turn this on if the service supports the list action. Otherwise, accounts are created at the first login or
+    /// message.
+    #[property("lists_users", "The service lists all people")]
+    lists_users: bool,
+    #[properties]
+    encryption: Encryption,
+}
+
+struct Http {
+    settings: Settings,
+    client: JsonClient,
+}
+
+/// Answer about one person.
+#[derive(Deserialize)]
+struct User {
+    result: Verdict,
+    id: Option<Value>,
+    name: Option<String>,
+    full_name: Option<String>,
+    given_name: Option<String>,
+    family_name: Option<String>,
+    email: Option<String>,
+    groups: Option<Vec<String>>,
+    password_version: Option<Value>,
+}
+
+#[derive(Deserialize, Clone, Copy)]
+#[serde(rename_all = "lowercase")]
+enum Verdict {
+    Accepted,
+    Wrong,
+    Disabled,
+    Unknown,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    users: Vec<User>,
+    next: Option<Value>,
+}
+
+fn open(values: &Values, network: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("url", &settings.url)?;
+    let client = JsonClient::new(network, settings.encryption);
+    client.checked(&settings.url)?;
+    Ok(Box::new(Http { settings, client }))
+}
+
+#[async_trait]
+impl AccountSource for Http {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+        let question = match password {
+            Some(password) => json!({"action": "login", "name": name, "password": password}),
+            None => json!({"action": "lookup", "name": name}),
+        };
+        let user: User = self.ask(question).await?;
+        Ok(match user.result {
+            Verdict::Accepted => Answer::Accepted(Box::new(user.into_person(name))),
+            Verdict::Wrong if password.is_none() => {
+                return Err(
+                    text!("the service answered \"wrong\" to a lookup request, which contains no password").into(),
+                );
+            }
+            Verdict::Wrong => Answer::Wrong,
+            Verdict::Disabled => Answer::Disabled(Box::new(user.into_person(name))),
+            Verdict::Unknown => Answer::Unknown,
+        })
+    }
+
+    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
+        let (mut after, mut seen) = (None, HashSet::new());
+        while self.settings.lists_users && !listing.is_complete {
+            let page: Page = self.ask(json!({"action": "list", "after": after})).await?;
+            let is_stuck = |next: &Value| page.users.is_empty() || !seen.insert(digest(&next.to_string()));
+            if page.next.as_ref().is_some_and(is_stuck) {
+                return Err(text!("the service returns the same page of its list again").into());
+            }
+            for user in page.users {
+                match user.result {
+                    Verdict::Accepted => listing.people.push(user.into_person("")),
+                    _ => listing.disabled.push(user.name.unwrap_or_default()),
+                }
+            }
+            if listing.people.len() + listing.disabled.len() > ENTRIES_MAX {
+                return Err(SourceError::too_many());
+            }
+            (listing.is_complete, after) = (page.next.is_none(), page.next);
+        }
+        Ok(())
+    }
+}
+
+impl Http {
+    async fn ask<T: DeserializeOwned>(&self, question: Value) -> Result<T, Text> {
+        let Settings { url, token, .. } = &self.settings;
+        let authorization = (!token.is_empty()).then(|| format!("Bearer {token}"));
+        let body = Some(("application/json", question.to_string()));
+        self.client.send(url, authorization.as_deref(), body).await?.success()
+    }
+}
+
+impl User {
+    fn into_person(self, asked_for: &str) -> Person {
+        Person {
+            name: self.name.unwrap_or_else(|| asked_for.to_owned()),
+            profile: Profile {
+                full_name: self.full_name.unwrap_or_default(),
+                given_name: self.given_name.unwrap_or_default(),
+                family_name: self.family_name.unwrap_or_default(),
+                email: self.email.unwrap_or_default(),
+            },
+            identity: identity_in(self.id.as_ref()),
+            groups: self.groups,
+            password_version: self.password_version.map(|it| password_hash::version(&it.to_string())),
+            ..Person::default()
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Tokens of an issuer (JWT), which clients send as their password or by OAUTHBEARER.
+
+use async_trait::async_trait;
+use base::settings::{Catalogue, Check, Properties, Values};
+use i18n::{StaticText, Text, text};
+use jsonwebtoken::DecodingKey;
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, SourceError,
+    issuer::{ClaimSettings, Issuer, KeySource},
+    json_client::URL,
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "jwt",
+    label: StaticText("Tokens from an issuer (JWT)"),
+    checks_passwords: false,
+    comes_first: false,
+    main_settings: 5,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+#[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
+#[effects(LastingAccess, FullControl, Outbound)]
+struct Settings {
+    /// The iss claim of the tokens, such as https://app.example.org. The issuer's keys are found at this address
+    /// through OpenID Connect Discovery.
+    #[property("issuer", "Issuer", text = TEXT)]
+    issuer: String,
+    /// The aud claim must have this value, so that tokens for other services are refused.
+    #[property("audience", "Audience", text = TEXT)]
+    audience: String,
+    /// For an issuer without discovery.
+    #[property("keys_url", "Address of the keys (JWKS)", text = URL)]
+    keys_url: String,
+    /// For an issuer without public keys, which signs with HS256, HS384 or HS512.
+    #[property("secret", "Shared secret", text = SECRET)]
+    secret: String,
+    /// Choose a claim that users cannot change themselves.
+    #[property("name_claim", "Account name claim", text = TEXT)]
+    #[default("sub".to_owned())]
+    name_claim: String,
+    /// Most apps prefer SCRAM, which cannot use a token as the password. Turn this off if your apps choose PLAIN or
+    /// OAUTHBEARER on their own.
+    #[property("hide_scram", "Do not offer SCRAM at this host")]
+    #[default(true)]
+    hides_scram: bool,
+    #[properties]
+    claims: ClaimSettings,
+}
+
+/// RFC 7518 §3.2. With one token, anybody can try to guess the secret.
+const SECRET: Check = Check {
+    allowed: StaticText("random strings of at least 32 characters"),
+    is_allowed: |text| text.is_empty() || text.len() >= 32,
+};
+
+pub(crate) struct Jwt {
+    pub(crate) issuer: Issuer,
+    pub(crate) hides_scram: bool,
+}
+
+fn open(values: &Values, network: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("issuer", &settings.issuer)?;
+    required("audience", &settings.audience)?;
+    let keys = match (settings.keys_url.as_str(), settings.secret.as_str()) {
+        ("", "") => KeySource::Discovery,
+        (url, "") => KeySource::Url(url.to_owned()),
+        ("", secret) => KeySource::Secret(DecodingKey::from_secret(secret.as_bytes()).map_err(Text::untranslated)?),
+        _ => return Err(text!("set keys_url or secret, not both")),
+    };
+    let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
+    Ok(Box::new(Jwt {
+        issuer: Issuer::new(names, keys, settings.claims, network)?,
+        hides_scram: settings.hides_scram,
+    }))
+}
+
+#[async_trait]
+impl AccountSource for Jwt {
+    /// It also drops the keys that the issuer has withdrawn.
+    async fn probe(&self) -> Result<(), SourceError> {
+        Ok(self.issuer.fetch().await.map(drop)?)
+    }
+}

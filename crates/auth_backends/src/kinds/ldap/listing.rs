@@ -1,0 +1,211 @@
+//! Reading everybody in a directory, even from a server that returns only some hundred entries for a search.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use i18n::text;
+use ldap3::{SearchEntry, ldap_escape};
+use tokio::task::coop::consume_budget;
+
+use super::{
+    Directory, any_of,
+    connection::Connection,
+    entry::{self, first_value, value},
+    groups::{self, Groups},
+};
+use crate::{LeftOut, Listing, SourceError, account_source::ENTRIES_MAX};
+
+/// Maximum number of searches into which one is divided.
+const SEARCHES_MAX: usize = 10_000;
+/// Attributes that change with every change of an entry.
+const ENTRY_VERSION: [&str; 3] = ["entryCSN", "whenChanged", "modifyTimestamp"];
+
+/// Entries by DN, and whether these are all.
+type Found = (BTreeMap<String, SearchEntry>, bool);
+
+impl Directory {
+    pub(super) async fn read_everybody(&self, listing: &mut Listing) -> Result<(), SourceError> {
+        let (settings, mut connection) = (&self.settings, self.connect().await?);
+        let mut attributes = self.person_attributes();
+        attributes.extend(groups::OF_MEMBER.map(str::to_owned));
+        let (entries, is_complete) = connection
+            .read_all(
+                &settings.base_dn,
+                &settings.user_filter,
+                &settings.name_attribute,
+                attributes,
+            )
+            .await?;
+        let (now, mut active) = (jiff::Timestamp::now(), Vec::new());
+        for entry in entries.into_values().filter(|entry| !entry::is_built_in(entry)) {
+            match self.names(&entry).first() {
+                None => {
+                    let why = text!(
+                        "the entry has no attribute {attribute}",
+                        attribute = settings.name_attribute.join(" / ")
+                    );
+                    listing.left_out.push(LeftOut::new(&entry.dn, why));
+                }
+                Some(name) if entry::is_disabled(&entry, now) => listing.disabled.push(name.clone()),
+                Some(name) => {
+                    listing.people.push(self.person(&entry, name));
+                    active.push(entry);
+                }
+            }
+            consume_budget().await;
+        }
+        // Without groups and photos, the people still count.
+        let groups = self.read_groups(&mut connection).await?;
+        for (person, entry) in listing.people.iter_mut().zip(&active) {
+            person.groups = Some(groups.of(entry, &person.name));
+            consume_budget().await;
+        }
+        listing.groups = groups.into_descriptions();
+        let mut photos = self.read_photo_versions(&mut connection).await?;
+        for (person, entry) in listing.people.iter_mut().zip(&active) {
+            person.photo_version = Some(photos.remove(&entry.dn).unwrap_or_default());
+        }
+        listing.is_complete = is_complete;
+        is_complete.then_some(()).ok_or_else(cut_short)
+    }
+
+    async fn read_groups(&self, connection: &mut Connection) -> Result<Groups, SourceError> {
+        let (base, filter, keys) = (
+            &self.settings.group_base_dn,
+            &self.settings.group_filter,
+            ["cn".to_owned()],
+        );
+        let mut groups = Groups::default();
+        if base.is_empty() {
+            return Ok(groups);
+        }
+        let wanted = complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
+        // A group that is not wanted may be inside one that is.
+        let (any, attributes) = (
+            format!("(|{filter}{})", groups::ANY_GROUP),
+            groups::ATTRIBUTES.map(str::to_owned),
+        );
+        for (dn, mut group) in complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
+            connection.read_ranges(&mut group).await?;
+            // Active Directory has dozens of groups of its own.
+            let is_noise = filter == groups::ANY_GROUP && entry::is_built_in(&group);
+            groups.add(&group, wanted.contains_key(&dn) && !is_noise);
+            tokio::task::yield_now().await;
+        }
+        Ok(groups)
+    }
+
+    /// Versions of the entries that have a photo, by DN. The photos themselves are read only after a change.
+    async fn read_photo_versions(&self, connection: &mut Connection) -> Result<BTreeMap<String, String>, SourceError> {
+        let settings = &self.settings;
+        if settings.photo_attribute.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let filter = format!("(&{}{})", settings.user_filter, any_of(&settings.photo_attribute, "*"));
+        let found = connection.read_all(
+            &settings.base_dn,
+            &filter,
+            &settings.name_attribute,
+            ENTRY_VERSION.map(str::to_owned).into(),
+        );
+        let version = |(dn, entry)| (dn, format!("at {:.64}", first_value(&entry, &ENTRY_VERSION)));
+        Ok(complete(found.await?)?.into_iter().map(version).collect())
+    }
+}
+
+impl Connection {
+    /// Reads all entries that match a filter. If the server cuts the answer short, the search is divided by the
+    /// beginnings of the names that came back: one search for each, and one for the rest. `keys` are the attributes
+    /// that may have the name.
+    async fn read_all(
+        &mut self,
+        base: &str,
+        filter: &str,
+        keys: &[String],
+        mut attributes: Vec<String>,
+    ) -> Result<Found, SourceError> {
+        attributes.extend_from_slice(keys);
+        // Each part is a beginning, and the longer ones that other parts cover.
+        let mut parts = vec![(String::new(), BTreeSet::<String>::new())];
+        let (mut all, mut unconfirmed, mut key) = (BTreeMap::new(), HashSet::new(), None::<&String>);
+        for _ in 0..SEARCHES_MAX {
+            let Some((start, mut covered)) = parts.pop() else {
+                // A server that cannot match beginnings finds nothing for them.
+                return Ok((all, unconfirmed.is_empty()));
+            };
+            let begins = |start: &str| {
+                key.filter(|_| !start.is_empty())
+                    .map(|key| format!("({key}={}*)", ldap_escape(start)))
+                    .unwrap_or_default()
+            };
+            let others: Vec<String> = covered.iter().map(|start| format!("(!{})", begins(start))).collect();
+            let filter = format!("(&{filter}{}{})", begins(&start), others.concat());
+            let (entries, is_whole) = self.search(base, &filter, &attributes, ENTRIES_MAX + 1).await?;
+            key = key.or_else(|| {
+                keys.iter()
+                    .find(|key| entries.iter().any(|entry| !value(entry, key).is_empty()))
+            });
+            let covered_before = covered.len();
+            for entry in entries {
+                if is_whole {
+                    unconfirmed.remove(&entry.dn);
+                } else {
+                    unconfirmed.insert(entry.dn.clone());
+                    let longer = key.and_then(|key| longer_start(&start, value(&entry, key)));
+                    parts.extend(
+                        longer
+                            .filter(|it| covered.insert(it.clone()))
+                            .map(|it| (it, BTreeSet::new())),
+                    );
+                }
+                all.insert(entry.dn.clone(), entry);
+            }
+            if all.len() > ENTRIES_MAX {
+                return Err(SourceError::too_many());
+            } else if covered.len() > covered_before {
+                parts.push((start, covered));
+            }
+        }
+        Ok((all, false))
+    }
+
+    /// Completes the members of a large group. Active Directory returns them in ranges (MS-ADTS §3.1.1.3.1.3.3).
+    async fn read_ranges(&mut self, group: &mut SearchEntry) -> Result<(), SourceError> {
+        let mut members = Vec::new();
+        let mut has_more = entry::take_range(group, &mut members);
+        while has_more {
+            let before = members.len();
+            let (mut found, _) = self
+                .search(
+                    &group.dn,
+                    "(objectClass=group)",
+                    &[format!("member;range={before}-*")],
+                    1,
+                )
+                .await?;
+            has_more = found
+                .first_mut()
+                .is_some_and(|part| entry::take_range(part, &mut members));
+            if members.len() > ENTRIES_MAX || (has_more && members.len() == before) {
+                return Err(cut_short());
+            }
+        }
+        group.attrs.entry("member".to_owned()).or_default().extend(members);
+        Ok(())
+    }
+}
+
+/// The beginning of a name that is one character longer than `start`. Servers ignore spaces at its end.
+fn longer_start(start: &str, name: &str) -> Option<String> {
+    let name = name.to_lowercase();
+    let rest = name.strip_prefix(start)?.trim_start();
+    let end = name.len() - rest.len() + rest.chars().next()?.len_utf8();
+    Some(name[..end].to_owned())
+}
+
+fn complete((entries, is_complete): Found) -> Result<BTreeMap<String, SearchEntry>, SourceError> {
+    is_complete.then_some(entries).ok_or_else(cut_short)
+}
+
+fn cut_short() -> SourceError {
+    text!("the directory does not return all entries: raise its size limit for the search account").into()
+}

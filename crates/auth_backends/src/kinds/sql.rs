@@ -1,0 +1,232 @@
+//! Accounts in the SQL database of another program. The queries are those of Openfire's JDBC providers.
+
+use async_trait::async_trait;
+use base::settings::{Catalogue, Check, Properties, Values};
+use futures_util::{StreamExt, stream};
+use i18n::{StaticText, Translatable, text};
+use storage::{ForeignDatabase, ForeignRow};
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, Answer, Identity, LeftOut, Listing, Person, Profile, SourceError,
+    account_source::ENTRIES_MAX,
+    password_hash::{self, PasswordChecker},
+    report::EXAMPLES_MAX,
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "sql",
+    label: StaticText("SQL database"),
+    checks_passwords: true,
+    comes_first: false,
+    main_settings: 5,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
+struct Settings {
+    /// Such as postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
+    #[property("url", "Address of the database", text = URL)]
+    url: String,
+    /// The password of the user named in the address. That user needs only read access.
+    #[property("password", "Password for the database", text = TEXT)]
+    password: String,
+    /// Returns the stored password, with ? standing for the name: SELECT password FROM users WHERE name = ?. An
+    /// optional column named disabled can stop the person from logging in. An optional column named login returns the
+    /// name as stored; without this column, MySQL also accepts zoe for zoë. Return the primary key in a column named
+    /// id, so that a new user cannot inherit the account of a former user with the same name.
+    #[property("password_query", "Query for the password", text = TEXT, lines)]
+    password_query: String,
+    /// With auto, the stored hash must name its method: bcrypt, Argon2, PBKDF2 or SHA-crypt. Several types are applied
+    /// one after another, as in Openfire.
+    #[property("password_type", "Type of the stored passwords", list = password_hash::TYPE)]
+    #[default(vec!["auto".to_owned()])]
+    password_type: Vec<String>,
+    /// For example, SELECT name FROM users. Without this query, accounts are created at the first login or message.
+    #[property("users_query", "Query for all names", text = TEXT, lines)]
+    users_query: String,
+    /// Returns the full name and the email address, in this order. Use ? for the account name.
+    #[property("profile_query", "Query for the profile", text = TEXT, lines)]
+    profile_query: String,
+    /// Returns a person's groups, one per row. Use ? for the account name. Members of a group see each other in their
+    /// rosters.
+    #[property("groups_query", "Query for the groups", text = TEXT, lines)]
+    groups_query: String,
+}
+
+const URL: Check = Check {
+    allowed: StaticText("addresses of databases, without a password"),
+    is_allowed: |url| {
+        let user = url.split_once("//").and_then(|(_, rest)| rest.rsplit_once('@'));
+        user.is_none_or(|(user, _)| !user.contains(':')) && !url.contains("password=")
+    },
+};
+
+/// People that a comparison reads at the same time.
+const READ_AT_ONCE: usize = 2;
+
+struct Sql {
+    settings: Settings,
+    database: ForeignDatabase,
+    passwords: PasswordChecker,
+}
+
+fn open(values: &Values, _: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("url", &settings.url)?;
+    required("password_query", &settings.password_query)?;
+    for query in [
+        &settings.password_query,
+        &settings.profile_query,
+        &settings.groups_query,
+    ] {
+        if !query.is_empty() && !query.replace("'?'", "").contains('?') {
+            return Err(text!("this query needs an unquoted ? in place of the name: {query}"));
+        }
+    }
+    Ok(Box::new(Sql {
+        database: ForeignDatabase::new(&settings.url, &settings.password)?,
+        passwords: PasswordChecker::new(settings.password_type.clone()),
+        settings,
+    }))
+}
+
+#[async_trait]
+impl AccountSource for Sql {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+        let rows = self
+            .rows("password_query", &self.settings.password_query, name, 2)
+            .await?
+            .unwrap_or_default();
+        let row = match &rows[..] {
+            [] => return Ok(Answer::Unknown),
+            [row] => row,
+            _ => return Err(SourceError::ambiguous(name)),
+        };
+        let name = named_column(row, "login").unwrap_or(name);
+        let identity = Identity::from_id(named_column(row, "id").unwrap_or_default());
+        if is_disabled(row) {
+            return Ok(Answer::Disabled(Box::new(Person {
+                name: name.to_owned(),
+                identity,
+                ..Person::default()
+            })));
+        }
+        let stored = column(row, 0);
+        if let Some(password) = password
+            && !self.passwords.is_correct(password, &stored).await?
+        {
+            return Ok(Answer::Wrong);
+        }
+        Ok(Answer::Accepted(Box::new(self.person(name, identity, &stored).await?)))
+    }
+
+    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
+        let Some(rows) = self
+            .rows("users_query", &self.settings.users_query, "", ENTRIES_MAX + 1)
+            .await?
+        else {
+            return Ok(());
+        };
+        if rows.len() > ENTRIES_MAX {
+            return Err(SourceError::too_many());
+        }
+        let answers = stream::iter(rows).map(|row| async move {
+            let name = column(&row, 0);
+            (self.find(&name, None).await, name)
+        });
+        let mut answers = answers.buffered(READ_AT_ONCE);
+        while let Some((answer, name)) = answers.next().await {
+            match answer {
+                Ok(Answer::Accepted(person)) => listing.people.push(*person),
+                Ok(Answer::Unknown) => listing
+                    .left_out
+                    .push(LeftOut::new(&name, text!("password_query does not find this name"))),
+                Ok(_) => listing.disabled.push(name),
+                Err(error @ SourceError::Entry(_)) => listing.left_out.push(LeftOut::new(&name, error.text())),
+                Err(error) => return Err(error),
+            }
+        }
+        listing.is_complete = true;
+        self.check_examples(&listing.people).await
+    }
+}
+
+impl Sql {
+    /// Fails if the first people have passwords, and none of them can be checked.
+    async fn check_examples(&self, people: &[Person]) -> Result<(), SourceError> {
+        let mut stored = Vec::new();
+        for person in people.iter().take(EXAMPLES_MAX) {
+            let rows = self
+                .database
+                .rows(&self.settings.password_query, &person.name, 2)
+                .await?;
+            stored.extend(rows.iter().map(|row| column(row, 0)).filter(|it| !it.is_empty()));
+        }
+        let is_usable = stored.is_empty() || stored.iter().any(|it| self.passwords.is_plausible(it));
+        is_usable
+            .then_some(())
+            .ok_or_else(|| SourceError::Entry(password_hash::unknown_form()))
+    }
+
+    async fn person(&self, name: &str, identity: Identity, stored_password: &str) -> Result<Person, SourceError> {
+        let profile = self
+            .rows("profile_query", &self.settings.profile_query, name, 2)
+            .await?;
+        let profile = profile.into_iter().flatten().next().unwrap_or_default();
+        let groups = self
+            .rows(
+                "groups_query",
+                &self.settings.groups_query,
+                name,
+                storage::Groups::MAX_PER_HOST,
+            )
+            .await?;
+        Ok(Person {
+            name: name.to_owned(),
+            identity,
+            profile: Profile {
+                full_name: column(&profile, 0),
+                email: column(&profile, 1),
+                ..Profile::default()
+            },
+            groups: Some(groups.iter().flatten().map(|row| column(row, 0)).collect()),
+            password_version: Some(password_hash::version(stored_password)),
+            ..Person::default()
+        })
+    }
+
+    /// `None` if the query is not set.
+    async fn rows(
+        &self,
+        setting: &str,
+        query: &str,
+        name: &str,
+        max: usize,
+    ) -> Result<Option<Vec<ForeignRow>>, SourceError> {
+        match query {
+            "" => Ok(None),
+            _ => match self.database.rows(query, name, max).await {
+                Ok(rows) => Ok(Some(rows)),
+                Err(why) => Err(text!("{why} (in {setting})").into()),
+            },
+        }
+    }
+}
+
+fn column(row: &ForeignRow, position: usize) -> String {
+    row.get(position).map(|(_, value)| value.clone()).unwrap_or_default()
+}
+
+/// An optional column after the password.
+fn named_column<'a>(row: &'a ForeignRow, name: &str) -> Option<&'a str> {
+    let found = row.iter().skip(1).find(|(column, _)| column == name);
+    found.map(|(_, value)| value.as_str())
+}
+
+fn is_disabled(row: &ForeignRow) -> bool {
+    let is_false = |value: &str| ["", "0", "f", "false", "n", "no"].contains(&&*value.to_lowercase());
+    row.iter().any(|(name, value)| name == "disabled" && !is_false(value))
+}

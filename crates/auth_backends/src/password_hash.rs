@@ -1,0 +1,246 @@
+//! Passwords as other programs store them.
+
+use std::sync::Arc;
+
+use argon2::PasswordVerifier;
+use aws_lc_rs::pbkdf2;
+use base::settings::Check;
+use data_encoding::{BASE64_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
+use i18n::{StaticText, text};
+use sha2::{Digest, Sha256, Sha512};
+use subtle::ConstantTimeEq;
+use tokio::sync::Semaphore;
+
+use crate::SourceError;
+
+pub(crate) const TYPE: Check = Check {
+    allowed: StaticText("the words auto, plain, md5, sha1, sha256, sha512, nt and bcrypt"),
+    is_allowed: |name| ["auto", "bcrypt"].contains(&name) || digest(name, "").is_some(),
+};
+
+// A hash says how much work it takes. These limits keep one check within some seconds.
+const BCRYPT_COST_MAX: u32 = 15;
+const ROUNDS_MAX: u32 = 5_000_000;
+const ARGON2_KIB_MAX: u64 = 256 * 1024;
+const ARGON2_PASSES_MAX: u64 = 16;
+/// The work of SHA-crypt grows with the square of the password's length.
+const SHA_CRYPT_BYTES_MAX: usize = 256;
+/// A shorter result of PBKDF2 could be guessed.
+const KEY_BYTES_MIN: usize = 16;
+
+/// Checks the passwords of one source, on half of the processors at most.
+pub(crate) struct PasswordChecker {
+    types: Arc<[String]>,
+    processors: Arc<Semaphore>,
+}
+
+impl PasswordChecker {
+    pub(crate) fn new(types: Vec<String>) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            types: types.into(),
+            processors: Arc::new(Semaphore::new(processors.div_ceil(2))),
+        }
+    }
+
+    /// Whether a stored password may have one of the types. It is not checked in full, which would take long.
+    pub(crate) fn is_plausible(&self, stored: &str) -> bool {
+        match self.types.last().map(|last| (last, digest(last, ""))) {
+            _ if names_its_method(stored) => true,
+            Some((last, Some(example))) => last == "plain" || example.len() == stored.trim_end().len(),
+            _ => false,
+        }
+    }
+
+    /// Compares a password with the stored one.
+    pub(crate) async fn is_correct(&self, password: &str, stored: &str) -> Result<bool, SourceError> {
+        let (types, password, stored) = (Arc::clone(&self.types), password.to_owned(), stored.to_owned());
+        let permit = Arc::clone(&self.processors).acquire_owned().await;
+        let result = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            verify(&types, &password, &stored)
+        });
+        result
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| SourceError::Entry(unknown_form()))
+    }
+}
+
+pub(crate) fn unknown_form() -> i18n::Text {
+    text!(
+        "the stored password has an unknown format or is too expensive to verify: check that it is in the first \
+         column and that password_type is correct"
+    )
+}
+
+/// A text that changes with a stored password. It has only 16 bits, so that it does not help to guess the password.
+pub(crate) fn version(stored: &str) -> String {
+    HEXLOWER.encode(&Sha256::digest(stored)[..2])
+}
+
+/// `None` if the stored password cannot be used.
+fn verify(types: &[String], password: &str, stored: &str) -> Option<bool> {
+    let (last, earlier) = types.split_last()?;
+    let is_plain = last == "plain" && earlier.is_empty();
+    // Unix and Django mark accounts without a password in this way.
+    if ["", "*", "!"].contains(&stored) || (!is_plain && stored.starts_with('!')) {
+        return Some(false);
+    }
+    let input = earlier
+        .iter()
+        .try_fold(password.to_owned(), |text, name| digest(name, &text))?;
+    match digest(last, &input) {
+        None => verify_hash(&input, stored.trim_end()),
+        // The table is moving to a better method. Such a hash must not count as a plain password.
+        Some(_) if names_its_method(stored) => verify_hash(password, stored.trim_end()),
+        Some(plain) if is_plain => Some(is_equal(&plain, stored)),
+        Some(hex) => Some(is_equal(&hex, &stored.trim_end().to_lowercase())),
+    }
+}
+
+fn is_equal(one: &str, other: &str) -> bool {
+    one.as_bytes().ct_eq(other.as_bytes()).into()
+}
+
+/// One of Openfire's digests, in hexadecimal. `None` for other types.
+fn digest(name: &str, text: &str) -> Option<String> {
+    Some(match name {
+        "plain" => text.to_owned(),
+        "md5" => HEXLOWER.encode(&md5::Md5::digest(text)),
+        "sha1" => HEXLOWER.encode(&sha1::Sha1::digest(text)),
+        "sha256" => HEXLOWER.encode(&Sha256::digest(text)),
+        "sha512" => HEXLOWER.encode(&Sha512::digest(text)),
+        "nt" => {
+            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            HEXLOWER.encode(&md4::Md4::digest(utf16))
+        }
+        _ => return None,
+    })
+}
+
+fn names_its_method(stored: &str) -> bool {
+    let starts = [
+        "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$argon2", "argon2$", "$pbkdf2", "pbkdf2_", "pbkdf2:",
+    ];
+    starts.iter().any(|start| stored.starts_with(start))
+}
+
+fn verify_hash(password: &str, stored: &str) -> Option<bool> {
+    let base64 = |text: &str| {
+        BASE64_NOPAD
+            .decode(text.trim_end_matches('=').replace('.', "+").as_bytes())
+            .ok()
+    };
+    let bytes = password.as_bytes();
+    match stored.split('$').collect::<Vec<_>>()[..] {
+        ["", "2a" | "2b" | "2y", cost, _] if cost.parse::<u32>().ok()? <= BCRYPT_COST_MAX => {
+            bcrypt::verify(password, stored).ok()
+        }
+        // Django puts its own name for the method in front.
+        [
+            django @ ("" | "argon2"),
+            "argon2id" | "argon2i" | "argon2d",
+            ..,
+            costs,
+            _,
+            _,
+        ] => {
+            let cost = |name: &str| {
+                costs
+                    .split(',')
+                    .find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok())
+            };
+            let is_bounded = cost("m=")? <= ARGON2_KIB_MAX && cost("t=")? <= ARGON2_PASSES_MAX;
+            is_bounded.then(|| {
+                argon2::Argon2::default()
+                    .verify_password(bytes, &stored[django.len()..])
+                    .is_ok()
+            })
+        }
+        ["", "5" | "6", first, .., hash] if hash.len() >= 43 => {
+            let rounds: u32 = first.strip_prefix("rounds=").unwrap_or("0").parse().ok()?;
+            let is_correct = || {
+                bytes.len() <= SHA_CRYPT_BYTES_MAX
+                    && sha_crypt::ShaCrypt::default().verify_password(bytes, stored).is_ok()
+            };
+            (rounds <= ROUNDS_MAX).then(is_correct)
+        }
+        // The PHC format, and Passlib.
+        ["", method, costs, salt, key] => {
+            let rounds = costs.split(',').next()?.trim_start_matches("i=");
+            verify_pbkdf2(method, rounds, &base64(salt)?, bytes, &base64(key)?)
+        }
+        // Django.
+        [method, rounds, salt, key] => verify_pbkdf2(method, rounds, salt.as_bytes(), bytes, &base64(key)?),
+        // Werkzeug.
+        [method, salt, key] => {
+            let ((method, rounds), key) = (
+                method.rsplit_once(':')?,
+                HEXLOWER_PERMISSIVE.decode(key.as_bytes()).ok()?,
+            );
+            verify_pbkdf2(method, rounds, salt.as_bytes(), bytes, &key)
+        }
+        _ => None,
+    }
+}
+
+fn verify_pbkdf2(method: &str, rounds: &str, salt: &[u8], password: &[u8], key: &[u8]) -> Option<bool> {
+    let algorithm = match method.strip_prefix("pbkdf2")?.trim_start_matches(['-', '_', ':']) {
+        "" | "sha1" => pbkdf2::PBKDF2_HMAC_SHA1,
+        "sha256" => pbkdf2::PBKDF2_HMAC_SHA256,
+        "sha512" => pbkdf2::PBKDF2_HMAC_SHA512,
+        _ => return None,
+    };
+    let rounds: std::num::NonZeroU32 = rounds.parse().ok()?;
+    let is_usable = rounds.get() <= ROUNDS_MAX && (KEY_BYTES_MIN..=64).contains(&key.len());
+    is_usable.then(|| pbkdf2::verify(algorithm, rounds, salt, password, key).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    fn verify(types: &str, password: &str, stored: &str) -> Option<bool> {
+        super::verify(
+            &types.split(',').map(str::to_owned).collect::<Vec<_>>(),
+            password,
+            stored,
+        )
+    }
+
+    /// The hashes were made by libxcrypt, Passlib, argon2-cffi, Werkzeug and Python's hashlib.
+    #[test]
+    fn hashes_of_other_programs_accept_their_password_only() {
+        for line in include_str!("../tests/hashes.txt").lines() {
+            let (types, stored) = line.split_once(' ').expect("two words");
+            assert_eq!(verify(types, "grüne Wiese", stored), Some(true), "{line}");
+            for wrong in ["grüne wiese", "grüne Wiese ", stored] {
+                assert_eq!(verify(types, wrong, stored), Some(false), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn damaged_and_expensive_hashes_accept_nothing() {
+        let tail = "a".repeat(43);
+        for (types, stored, expected) in [
+            ("plain", "secret", Some(true)),
+            ("plain", "Secret", Some(false)),
+            ("plain", "", Some(false)),
+            ("auto", "!locked", Some(false)),
+            ("auto", "secret", None),
+            ("auto", "$6$salt$", None),
+            ("auto", "pbkdf2_sha256$1$salt$", None),
+            ("auto", &format!("$2b$31${tail}aaaaaaaaaa"), None),
+            ("auto", &format!("$5$rounds=999999999$salt${tail}"), None),
+            (
+                "auto",
+                &format!("$argon2id$v=19$m=4000000,t=1,p=1$c2FsdHNhbHQ${tail}"),
+                None,
+            ),
+            ("auto", &format!("pbkdf2:sha256:4000000000$salt${tail}a"), None),
+        ] {
+            assert_eq!(verify(types, "secret", stored), expected, "{stored}");
+        }
+    }
+}

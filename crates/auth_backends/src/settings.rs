@@ -1,0 +1,273 @@
+//! The stored lists of sources. One property has all of them, and another one their secrets.
+
+use std::collections::BTreeMap;
+
+use base::settings::{Check, DAY, Properties, Values, is_secret_name};
+use i18n::{StaticText, Text, text};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+use storage::SourceLink;
+
+use crate::Kind;
+
+/// The sources of all hosts.
+#[derive(Clone, PartialEq, Eq, Properties)]
+#[effects(LastingAccess, FullControl, Outbound)]
+pub struct Settings {
+    /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth source.
+    #[property("sources.list", "Sources, as JSON", text = LIST, managed_by = COMMAND)]
+    list: String,
+    /// An object whose keys have the form host/source/setting.
+    #[property("sources.secrets", "Secrets of sources, as JSON", text = SECRETS, managed_by = COMMAND)]
+    secrets: String,
+    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
+    #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES, managed_by = COMMAND)]
+    directories: String,
+    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
+    #[property("ldap.secrets", "Passwords for searches, as JSON", text = SECRETS, managed_by = COMMAND)]
+    directory_passwords: String,
+    /// Applies only to directories set up by earlier versions. Each source now has its own setting.
+    #[property("ldap.refresh_secs", "Time between two comparisons", range = 60..=DAY)]
+    #[effects(none)]
+    #[default(900)]
+    directory_refresh_secs: u32,
+}
+
+/// One source, as it is stored.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceConfig {
+    /// Domain of the host.
+    pub host: String,
+    /// Its name, unique at the host. Accounts belong to this name.
+    pub name: String,
+    /// Name of its [`Kind`].
+    pub kind: String,
+    /// Settings that differ from their defaults, as text.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+}
+
+type Secrets = BTreeMap<String, String>;
+
+/// The command that maintains these properties.
+const COMMAND: &str = "hearth source";
+
+const LIST: Check = Check {
+    allowed: StaticText("lists of sources in JSON"),
+    is_allowed: |text| parse::<Vec<SourceConfig>>(text).is_some(),
+};
+const SECRETS: Check = Check {
+    allowed: StaticText("JSON objects with string values"),
+    is_allowed: |text| parse::<Secrets>(text).is_some(),
+};
+const DIRECTORIES: Check = Check {
+    allowed: StaticText("lists of directories in JSON"),
+    is_allowed: |text| parse::<Vec<Map<String, Value>>>(text).is_some(),
+};
+
+impl Settings {
+    /// Properties that store the sources and their secrets.
+    pub const PROPERTIES: [&str; 4] = ["sources.list", "sources.secrets", "ldap.directories", "ldap.secrets"];
+
+    /// The sources of each host that has any, in their order and with their secrets. Hearth's own accounts are among them.
+    #[must_use]
+    pub fn by_host(&self) -> BTreeMap<String, Vec<SourceConfig>> {
+        let secrets: Secrets = parse(&self.secrets).unwrap_or_default();
+        let mut list: Vec<SourceConfig> = parse(&self.list).unwrap_or_default();
+        for source in &mut list {
+            let prefix = source.secret_prefix();
+            let own = secrets
+                .iter()
+                .filter_map(|(name, secret)| Some((name.strip_prefix(&prefix)?.to_owned(), secret.clone())));
+            source.settings.extend(own);
+        }
+        let directories: Vec<Map<String, Value>> = parse(&self.directories).unwrap_or_default();
+        list.extend(
+            directories
+                .into_iter()
+                .map(|directory| self.source_of_directory(directory)),
+        );
+        let locals: Vec<SourceConfig> = list.iter().map(|source| SourceConfig::local(&source.host)).collect();
+        let mut hosts: BTreeMap<String, Vec<SourceConfig>> = BTreeMap::new();
+        for source in list.into_iter().chain(locals) {
+            let sources = hosts.entry(source.host.clone()).or_default();
+            if sources.iter().all(|other| other.name != source.name) {
+                sources.push(source);
+            }
+        }
+        hosts.retain(|_, sources| sources.len() > 1);
+        hosts
+    }
+
+    /// The properties that must change, so that these are the sources.
+    #[must_use]
+    pub fn changes_for(&self, hosts: BTreeMap<String, Vec<SourceConfig>>) -> Vec<(&'static str, String)> {
+        let mut list: Vec<SourceConfig> = hosts
+            .into_values()
+            .filter(|sources| sources.len() > 1)
+            .flatten()
+            .collect();
+        let mut secrets = Secrets::new();
+        for source in &mut list {
+            let prefix = source.secret_prefix();
+            // The empty value in the list tells a server that cannot decrypt the secrets that one is missing.
+            let own = source.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
+            secrets.extend(own.map(|(name, secret)| (format!("{prefix}{name}"), std::mem::take(secret))));
+        }
+        let before = [&self.list, &self.secrets, &self.directories, &self.directory_passwords];
+        let after = [write(&list), write(&secrets), String::new(), String::new()];
+        let all = Self::PROPERTIES.into_iter().zip(after).zip(before);
+        all.filter(|((_, after), before)| after != *before)
+            .map(|(change, _)| change)
+            .collect()
+    }
+
+    /// Converts a directory as versions before schema 14 have stored it.
+    fn source_of_directory(&self, directory: Map<String, Value>) -> SourceConfig {
+        const GROUP_FILTER: &str = "(|(objectClass=groupOfNames)(objectClass=posixGroup)(objectClass=group))";
+        let mut settings = BTreeMap::from([("name_attribute".to_owned(), "uid".to_owned())]);
+        for (name, value) in directory.into_iter().filter(|(_, value)| value != GROUP_FILTER) {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            match name.as_str() {
+                "urls" => settings.insert(
+                    "url".to_owned(),
+                    text.split_whitespace()
+                        .filter_map(server_of)
+                        .collect::<Vec<_>>()
+                        .join(","),
+                ),
+                "allows_unencrypted" => settings.insert("allow_unencrypted".to_owned(), text),
+                _ => settings.insert(name, text),
+            };
+        }
+        let host = settings.remove("host").unwrap_or_default();
+        let password = parse::<Secrets>(&self.directory_passwords).and_then(|mut passwords| passwords.remove(&host));
+        let password = password.filter(|password| !password.is_empty());
+        settings.extend(password.map(|password| ("bind_password".to_owned(), password)));
+        settings.insert("refresh_secs".to_owned(), self.directory_refresh_secs.to_string());
+        SourceConfig {
+            host,
+            name: SourceLink::FIRST_SOURCE.to_owned(),
+            kind: "ldap".to_owned(),
+            settings,
+        }
+    }
+}
+
+/// Scheme, host and port of a URL.
+fn server_of(url: &str) -> Option<String> {
+    let url = url::Url::parse(url).ok()?;
+    Some(format!(
+        "{}://{}",
+        url.scheme(),
+        &url[url::Position::BeforeHost..url::Position::AfterPort]
+    ))
+}
+
+impl SourceConfig {
+    /// Name and kind of Hearth's own accounts.
+    pub const LOCAL: &str = "local";
+
+    /// Hearth's own accounts.
+    #[must_use]
+    pub fn local(host: &str) -> Self {
+        Self {
+            host: host.to_owned(),
+            name: Self::LOCAL.to_owned(),
+            kind: Self::LOCAL.to_owned(),
+            settings: BTreeMap::new(),
+        }
+    }
+
+    /// Whether it stands for Hearth's own accounts.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.name == Self::LOCAL
+    }
+
+    /// Parses the settings. An error does not repeat the value, which may be a secret.
+    pub(crate) fn values(&self, kind: &Kind) -> Result<Values, Text> {
+        let (known, mut values) = (kind.settings(), Values::default());
+        for (name, text) in &self.settings {
+            let Some(setting) = known.iter().find(|setting| setting.name == name) else {
+                let names = known.iter().map(|setting| setting.name).collect::<Vec<_>>().join(", ");
+                return Err(text!("there is no setting {name}; the settings are {names}"));
+            };
+            if text.is_empty() && is_secret_name(name) {
+                return Err(text!(
+                    "this server cannot read the secret {name}: it needs the key for secrets"
+                ));
+            }
+            let value = setting
+                .kind
+                .parse(text)
+                .map_err(|bad| text!("the setting {name} allows only {allowed}", allowed = bad.allowed))?;
+            values.0.insert(setting.name, value);
+        }
+        Ok(values)
+    }
+
+    fn secret_prefix(&self) -> String {
+        format!("{}/{}/", self.host, self.name)
+    }
+}
+
+/// Parses JSON. Empty text is the default.
+fn parse<T: Default + DeserializeOwned>(text: &str) -> Option<T> {
+    match text.trim() {
+        "" => Some(T::default()),
+        text => serde_json::from_str(text).ok(),
+    }
+}
+
+fn write<T: Default + PartialEq + Serialize>(value: &T) -> String {
+    match *value == T::default() {
+        true => String::new(),
+        false => serde_json::to_string(value).expect("it has only texts"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn the_directory_of_an_earlier_version_is_a_source_and_moves_with_the_next_change() {
+        let before = Settings {
+            directories:
+                r#"[{"host":"a.org","urls":"ldap://u:p@x:1 ldaps://y/","allows_unencrypted":true,"base_dn":"o=a"}]"#
+                    .to_owned(),
+            directory_passwords: r#"{"a.org":"hush"}"#.to_owned(),
+            ..Settings::default()
+        };
+        let hosts = before.by_host();
+        assert!(hosts["a.org"][0].values(&crate::KINDS[0]).is_ok() && hosts["a.org"][1].is_local());
+        assert_eq!(hosts["a.org"][0].settings["url"], "ldap://x:1,ldaps://y");
+
+        let changes = before.changes_for(hosts.clone());
+        let with_secret = changes.iter().map(|(name, text)| (*name, text.contains("hush")));
+        assert!(with_secret.eq(Settings::PROPERTIES.into_iter().zip([false, true, false, false])));
+        let values = changes
+            .into_iter()
+            .map(|(name, text)| (name, base::settings::Value::Text(text)));
+        assert!(Values(values.collect()).read::<Settings>().by_host() == hosts);
+    }
+
+    #[test]
+    fn a_source_is_not_used_without_its_secret() {
+        let source = SourceConfig {
+            name: "oidc".to_owned(),
+            settings: [("client_secret".to_owned(), "hush".to_owned())].into(),
+            ..SourceConfig::local("a.org")
+        };
+        let hosts = [("a.org".to_owned(), vec![source, SourceConfig::local("a.org")])].into();
+        let without_key = Settings {
+            list: Settings::default().changes_for(hosts).remove(0).1,
+            ..Settings::default()
+        };
+        let error = without_key.by_host()["a.org"][0].values(Kind::named("oidc").unwrap());
+        assert!(error.is_err_and(|why| why.to_string().contains("cannot read the secret client_secret")));
+    }
+}

@@ -1,0 +1,246 @@
+//! How accounts get their first identity after an upgrade, and a new one from an owner.
+
+use auth_backends::Identity;
+use protocol::Jid;
+use serde_json::json;
+use storage::Role;
+
+use crate::{
+    fake_provider::FakeProvider,
+    fake_source::FakeSource,
+    sign_on::start,
+    world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, problems},
+};
+
+fn jid(name: &str) -> Jid {
+    Jid::from_parts(Some(name), HOST, None).unwrap()
+}
+
+async fn role(world: &World, name: &str) -> Option<Role> {
+    let account = world.account(name).await.id;
+    world.storage.administrators().role(account).await.unwrap()
+}
+
+fn set_user(source: &FakeSource, name: &str, id: &str) {
+    source.set(name, Some("secret"));
+    source.edit(name, |person| person.identity = Identity::from_id(id));
+}
+
+#[tokio::test]
+async fn upgrade_links_existing_users_but_not_successors() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    for (name, data, has_left) in [
+        ("admin", r#"{"name":"Admin@hearth.test","subjects":{}}"#, false),
+        ("imported", "", false),
+        ("resting", r#"{"name":"resting"}"#, true),
+        ("gone", r#"{"name":"gone"}"#, true),
+    ] {
+        world.add_legacy_account(name, data, has_left).await;
+    }
+    world.make_owner("admin").await;
+    world.make_owner("imported").await;
+    set_user(&staff, "Admin@hearth.test", "1");
+    set_user(&staff, "Imported", "2");
+    world.check("admin", "secret", Ok("admin")).await;
+
+    // Only the entry that exists at the first sync is the former user.
+    for name in ["resting", "gone"] {
+        staff.set(name, None);
+        staff.edit(name, |person| person.identity = Identity::from_id(name));
+        world.compare("staff").await;
+        set_user(&staff, name, name);
+    }
+    world.check("imported", "secret", Ok("imported")).await;
+    world.check("resting", "secret", Ok("resting")).await;
+    world.check("gone", "secret", Err(REFUSED)).await;
+
+    set_user(&staff, "Admin@hearth.test", "3");
+    world.check("admin", "secret", Err(REFUSED)).await;
+}
+
+#[tokio::test]
+async fn relink_accepts_one_new_identity_and_ends_old_tokens() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    set_user(&staff, "kim", "1");
+    let login = world.plain("kim", "secret").await.unwrap();
+    let token = world.fast_token(&login).await.unwrap();
+    expect(&world.fast("kim", &token).await, Ok("kim"), "before");
+
+    set_user(&staff, "kim", "2");
+    world.sources.relink("staff", &jid("kim"), None).await.unwrap();
+    world.check("kim", "secret", Ok("kim")).await;
+    expect(&world.fast("kim", &token).await, Err(REFUSED), "after");
+    set_user(&staff, "kim", "3");
+    world.check("kim", "secret", Err(REFUSED)).await;
+}
+
+#[tokio::test]
+async fn relink_needs_the_exact_name_of_a_twin() {
+    const TWIN: &str = "romeo@hearth.test";
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    world.make_owner("romeo").await;
+    set_user(&staff, TWIN, "1");
+    world.sources.relink("staff", &jid("romeo"), None).await.unwrap_err();
+    world.check("romeo", PASSWORD, Ok("romeo")).await;
+
+    world.sources.relink("staff", &jid("romeo"), Some(TWIN)).await.unwrap();
+    world.check("romeo", "secret", Ok("romeo")).await;
+}
+
+#[tokio::test]
+async fn approval_links_an_administrator_to_sso_once_and_expires() {
+    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    let sign_on = async |subject: &str, name: &str| {
+        provider.change_person(json!({"sub": subject, "preferred_username": name}));
+        provider.sign_on(&world).await
+    };
+    world.make_owner("romeo").await;
+    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    world.skip(storage::days(8));
+    assert_eq!(world.sources.relink_all(HOST, "oidc", true).await, Ok(0));
+    assert_has(&sign_on("1", "romeo").await.unwrap_err(), "belongs to an administrator");
+
+    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    sign_on("2", "Romeo").await.unwrap_err();
+    assert!(sign_on("1", "romeo").await.unwrap().has_role);
+    sign_on("3", "romeo").await.unwrap_err();
+
+    let before = world.account("romeo").await.credentials_version;
+    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    let relinked = sign_on("3", "romeo").await.unwrap();
+    assert!(relinked.has_role);
+    assert!(relinked.account.credentials_version > before);
+}
+
+#[tokio::test]
+async fn rebuilt_directory_drops_nobody_and_can_be_relinked() {
+    const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    let build = |generation: u32| {
+        for name in NAMES.into_iter().chain(["leaver"]) {
+            set_user(&staff, name, &format!("{name}{generation}"));
+        }
+    };
+    build(1);
+    world.compare("staff").await;
+    staff.remove("leaver");
+    world.compare("staff").await;
+
+    world.make_owner("a").await;
+    build(2);
+    assert_has(&problems(&world.sources.compare(HOST, "staff").await), "--all");
+    assert_eq!(world.people_of("staff").await, NAMES);
+    world.check("a", "secret", Err(REFUSED)).await;
+
+    assert_eq!(world.sources.relink_all(HOST, "staff", false).await, Ok(6));
+    assert_eq!(world.compare("staff").await.people_count, 6);
+    world.check("a", "secret", Ok("a")).await;
+    assert_eq!(role(&world, "a").await, Some(Role::Owner));
+    world.check("leaver", "secret", Err(REFUSED)).await;
+
+    assert_eq!(world.sources.relink_all(HOST, "staff", true).await, Ok(7));
+    world.check("leaver", "secret", Ok("leaver")).await;
+}
+
+#[tokio::test]
+async fn missing_ids_admit_nobody_and_drop_nobody() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    set_user(&staff, "kim", "1");
+    world.check("kim", "secret", Ok("kim")).await;
+
+    set_user(&staff, "kim", "");
+    world.check("kim", "secret", Err(NO_ANSWER)).await;
+    assert_has(
+        &problems(&world.sources.compare(HOST, "staff").await),
+        "no longer sends user IDs",
+    );
+    assert_eq!(world.people_of("staff").await, ["kim"]);
+}
+
+#[tokio::test]
+async fn reconfirmation_takes_no_role_from_another_subject() {
+    let (world, provider) = start(&[("readers", "audit")]).await;
+    let juliet = provider.sign_on(&world).await.unwrap().account.id;
+    provider.change_person(json!({"sub": "id-2", "groups": ["audit"]}));
+    world.compare("oidc").await;
+    assert_eq!(world.storage.administrators().role(juliet).await.unwrap(), None);
+    assert!(world.people_of("oidc").await.is_empty());
+}
+
+#[tokio::test]
+async fn trusted_names_relax_spelling_but_not_identity_or_roles() {
+    let (world, provider) = start(&[("accounts_of", "local"), ("trust_names", "true")]).await;
+    world.add_account("boss").await;
+    world.make_owner("boss").await;
+    for (name, is_accepted) in [
+        ("support", true),
+        ("Romeo@hearth.test", true),
+        ("romeo", false),
+        ("boss", false),
+    ] {
+        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        assert_eq!(provider.sign_on(&world).await.is_ok(), is_accepted, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
+    for (id, expected) in [("1", Some(Role::Owner)), ("", None)] {
+        let world = World::new().await;
+        let [staff] = world.fakes(["staff"]);
+        set_user(&staff, "kim", id);
+        set_user(&staff, "lee", "2");
+        world.compare("staff").await;
+        world.make_owner("kim").await;
+
+        staff.remove("kim");
+        world.compare("staff").await;
+        assert_eq!(world.people_of("staff").await, ["lee"]);
+
+        set_user(&staff, "kim", id);
+        world.check("kim", "secret", Ok("kim")).await;
+        assert_eq!(role(&world, "kim").await, expected, "ID {id:?}");
+    }
+}
+
+#[tokio::test]
+async fn expired_refresh_token_suspends_a_manually_granted_role() {
+    let (world, provider) = start(&[]).await;
+    provider.sign_on(&world).await.unwrap();
+    world.make_owner("juliet").await;
+    world.make_owner("romeo").await;
+    let romeo = world.account("romeo").await.id;
+    let administrators = world.storage.administrators();
+    assert!(!administrators.is_last_owner(romeo).await.unwrap());
+
+    provider.state.lock().refresh = Some(100);
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+    assert!(administrators.is_last_owner(romeo).await.unwrap());
+
+    assert!(provider.sign_on(&world).await.unwrap().has_role);
+    assert_eq!(role(&world, "juliet").await, Some(Role::Owner));
+}
+
+#[tokio::test]
+async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
+    let (world, old) = start(&[]).await;
+    old.sign_on(&world).await.unwrap();
+    world.make_owner("juliet").await;
+
+    let new = FakeProvider::start().await;
+    world.configure(&[new.oidc(&[])]);
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "a refresh token cannot be read",
+    );
+    assert_has(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
+
+    world.sources.relink("oidc", &jid("juliet"), None).await.unwrap();
+    assert!(new.sign_on(&world).await.unwrap().has_role);
+}

@@ -1,0 +1,239 @@
+//! Single sign-on: the code flow of OpenID Connect, and the later questions about the person.
+
+use auth_backends::{Attempt, SourceConfig};
+use futures_util::future::join_all;
+use serde_json::json;
+use storage::Role;
+
+use crate::{
+    fake_provider::{BAD_TOKENS, FakeProvider, Forge, HONEST, attempt, with},
+    fake_web::{FAULTS, Fault},
+    world::{HOST, PASSWORD, World, assert_has, problems},
+};
+
+const OTHER_LOGIN: &str = "belongs to a different login";
+
+pub(crate) async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
+    let (world, provider) = (World::new().await, FakeProvider::start().await);
+    world.configure(&[SourceConfig::local(HOST), provider.oidc(settings)]);
+    (world, provider)
+}
+
+#[tokio::test]
+async fn the_account_its_groups_and_its_role_follow_the_provider() {
+    let (world, provider) = start(&[("groups_claim", "groups"), ("readers", "audit")]).await;
+    provider.change_person(json!({"groups": ["audit", "verona"]}));
+    let juliet = provider.sign_on(&world).await.unwrap();
+    let role = async || world.storage.administrators().role(juliet.account.id).await.unwrap();
+    assert_eq!((juliet.jid.local(), juliet.has_role), (Some("juliet"), true));
+    assert_eq!(role().await, Some(Role::ReadOnly));
+    assert_eq!(world.groups_of("juliet").await, ["audit", "verona"]);
+    assert_has(&world.vcard("juliet").await, "Juliet Capulet");
+
+    provider.change_person(json!({"groups": ["verona"]}));
+    // The provider accepts each refresh token once.
+    for _ in 0..2 {
+        assert_eq!(world.compare("oidc").await.people_count, 1);
+    }
+    assert_eq!(role().await, None);
+    assert_eq!(world.groups_of("juliet").await, ["verona"]);
+
+    let person = provider.state.lock().person.take();
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty() && world.groups_of("juliet").await.is_empty());
+
+    provider.state.lock().person = person;
+    assert!(!provider.sign_on(&world).await.unwrap().has_role);
+    assert_eq!(world.people_of("oidc").await, ["juliet"]);
+    assert_eq!(world.groups_of("juliet").await, ["verona"]);
+}
+
+#[tokio::test]
+async fn bad_id_tokens_log_nobody_in() {
+    const ONLY_FOR_SIGN_ON: &[(&str, Forge, &str)] = &[
+        (
+            "other nonce",
+            |key, claims| key.sign(&with(claims, json!({"nonce": "other"}))),
+            OTHER_LOGIN,
+        ),
+        (
+            "no nonce",
+            |key, claims| key.sign(&with(claims, json!({"nonce": null}))),
+            OTHER_LOGIN,
+        ),
+        (
+            "other client",
+            |key, claims| key.sign(&with(claims, json!({"azp": "shop"}))),
+            OTHER_LOGIN,
+        ),
+        (
+            "other person",
+            |key, claims| key.sign(&with(claims, json!({"sub": "id-2"}))),
+            OTHER_LOGIN,
+        ),
+        ("garbage", |_, _| "garbage".to_owned(), "not signed in a supported way"),
+    ];
+    let (world, provider) = start(&[]).await;
+    // Together, so that they share the requests for new keys.
+    join_all(
+        BAD_TOKENS
+            .iter()
+            .chain(ONLY_FOR_SIGN_ON)
+            .map(async |(case, forge, error)| {
+                let query = provider.authorize(&world, &attempt(case), *forge).await;
+                assert_has(&world.finish(&attempt(case), &query).await.expect_err(case), error);
+            }),
+    )
+    .await;
+    assert!(world.people_of("oidc").await.is_empty());
+    assert_eq!(world.outage("oidc"), "");
+}
+
+#[tokio::test]
+async fn a_code_works_once_and_only_for_its_browser() {
+    let (world, provider) = start(&[]).await;
+    let own = attempt("own");
+    let query = provider.authorize(&world, &own, HONEST).await;
+    let foreign = provider.authorize(&world, &attempt("foreign"), HONEST).await;
+    let ((code, state), (foreign_code, _)) = (query.split_once('&').unwrap(), foreign.split_once('&').unwrap());
+    let elsewhere = Attempt {
+        redirect_uri: "https://evil.example/".to_owned(),
+        ..own.clone()
+    };
+    let no_provider = Attempt {
+        source: "local".to_owned(),
+        ..own.clone()
+    };
+    for (attempt, query, error) in [
+        (&own, foreign.clone(), OTHER_LOGIN),
+        (&own, code.to_owned(), OTHER_LOGIN),
+        (&own, format!("{code}&state="), OTHER_LOGIN),
+        (&own, format!("{query}&iss=https://evil.example"), OTHER_LOGIN),
+        (&own, format!("{foreign_code}&{state}"), "rejected the code"),
+        (&own, format!("code=x%26code%3Dcode0&{state}"), "rejected the code"),
+        (
+            &own,
+            format!("error=access_denied&{state}"),
+            "the provider answers: access_denied",
+        ),
+        (&elsewhere, query.clone(), OTHER_LOGIN),
+        (&no_provider, query.clone(), "no such provider"),
+    ] {
+        assert_has(&world.finish(attempt, &query).await.expect_err(&query), error);
+    }
+    assert!(world.people_of("oidc").await.is_empty());
+
+    world.finish(&own, &query).await.unwrap();
+    assert_has(&world.finish(&own, &query).await.unwrap_err(), "was used already");
+}
+
+#[tokio::test]
+async fn bad_answers_of_the_provider_log_nobody_in() {
+    let (world, provider) = start(&[]).await;
+    for path in ["/token", "/userinfo"] {
+        for (fault, error) in FAULTS {
+            world.configure(&[provider.oidc(&[])]);
+            let query = provider.authorize(&world, &attempt("own"), HONEST).await;
+            world.configure(&[provider.oidc(&[fault.timeout()])]);
+            provider.web.set_fault(path, Some(fault));
+            assert_has(&world.finish(&attempt("own"), &query).await.expect_err(error), error);
+        }
+    }
+    provider.web.set_fault("", None);
+    world.configure(&[provider.oidc(&[("client_secret", "wrong")])]);
+    assert_has(
+        &provider.sign_on(&world).await.unwrap_err(),
+        "check client_id and client_secret",
+    );
+    assert!(world.people_of("oidc").await.is_empty());
+}
+
+#[tokio::test]
+async fn nobody_gets_the_account_of_somebody_else() {
+    let (world, provider) = start(&[("required_claim", "groups=chat")]).await;
+    assert_has(&provider.sign_on(&world).await.unwrap_err(), "has not allowed you");
+    provider.change_person(json!({"groups": ["chat"]}));
+    provider.sign_on(&world).await.unwrap();
+    for (name, error) in [
+        ("Juliet", "this name used to belong to someone else"),
+        ("romeo", "belongs to the source local"),
+        ("romeo@hearth.test", "belongs to the source local"),
+        ("romeo ", "cannot be used in a chat address"),
+        ("", "did not send the account name claim preferred_username"),
+    ] {
+        provider.change_person(json!({"sub": "id-2", "preferred_username": name}));
+        assert_has(&provider.sign_on(&world).await.expect_err(name), error);
+    }
+    world.check("romeo", PASSWORD, Ok("romeo")).await;
+}
+
+#[tokio::test]
+async fn a_provider_can_serve_the_accounts_of_another_source() {
+    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    provider.change_person(json!({"preferred_username": "romeo"}));
+    assert_eq!(provider.sign_on(&world).await.unwrap().account.link.source, None);
+    assert_eq!(world.compare("oidc").await.people_count, 1);
+    world.check("romeo", PASSWORD, Ok("romeo")).await;
+    provider.change_person(json!({"sub": "id-2"}));
+    assert_has(
+        &provider.sign_on(&world).await.unwrap_err(),
+        "this name used to belong to someone else",
+    );
+}
+
+#[tokio::test]
+async fn a_provider_that_is_away_drops_nobody() {
+    let (world, provider) = start(&[]).await;
+    provider.sign_on(&world).await.unwrap();
+    world.skip(storage::days(8));
+    provider.web.set_fault("/token", Some(Fault::Html));
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "not the expected JSON",
+    );
+    assert_eq!(world.people_of("oidc").await, ["juliet"]);
+}
+
+#[tokio::test]
+async fn without_refresh_tokens_access_ends_after_a_week() {
+    let (world, provider) = start(&[]).await;
+    provider.state.lock().refresh = None;
+    provider.sign_on(&world).await.unwrap();
+    world.skip(storage::days(6));
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "allow offline_access",
+    );
+    assert_eq!(world.people_of("oidc").await, ["juliet"]);
+    world.skip(storage::days(2));
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_everybody_drops_nobody_for_a_week() {
+    let (world, provider) = start(&[]).await;
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        provider.sign_on(&world).await.unwrap();
+    }
+    provider.state.lock().person = None;
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "refuses everybody",
+    );
+    assert_eq!(world.people_of("oidc").await.len(), 6);
+    world.skip(storage::days(8));
+    world.sources.compare(HOST, "oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+}
+
+#[tokio::test]
+async fn somebody_who_loses_the_required_claim_is_dropped() {
+    let (world, provider) = start(&[("required_claim", "groups=chat")]).await;
+    provider.change_person(json!({"groups": ["chat"]}));
+    provider.sign_on(&world).await.unwrap();
+    provider.change_person(json!({"groups": []}));
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+}

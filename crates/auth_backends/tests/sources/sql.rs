@@ -1,0 +1,301 @@
+//! Accounts in the database of another program: SQLite, PostgreSQL and MariaDB.
+
+use auth_backends::SourceConfig;
+use testkit::databases::{Kind, TestDatabase, fresh};
+use tokio::net::TcpListener;
+
+use crate::world::{
+    HOST, MALFORMED, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source,
+};
+
+/// A hash of [`SECRET`] by bcrypt.
+const HASH: &str = "$2a$04$abcdefghijklmnopqrstuu/KH1Lu0Afj7w/Zwm9hO3xd0JQkG/Eo6";
+const SECRET: &str = "grüne Wiese";
+
+macro_rules! on_every_database {
+    ($($(#[$attribute:meta])? $module:ident: $kind:ident),*) => {$(
+        mod $module {
+            #[tokio::test]
+            $(#[$attribute])?
+            async fn people_profiles_and_groups_follow_the_tables() {
+                super::people_profiles_and_groups_follow_the_tables(super::Shop::new(super::Kind::$kind).await).await;
+            }
+
+            #[tokio::test]
+            $(#[$attribute])?
+            async fn bad_inputs_log_nobody_in() {
+                super::bad_inputs_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
+            }
+
+            #[tokio::test]
+            $(#[$attribute])?
+            async fn bad_queries_log_nobody_in() {
+                super::bad_queries_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
+            }
+        }
+    )*};
+}
+
+on_every_database!(
+    sqlite: Sqlite,
+    #[ignore = "needs a database server"] postgres: Postgres,
+    #[ignore = "needs a database server"] mysql: Mysql
+);
+
+struct Shop {
+    world: World,
+    kind: Kind,
+    database: TestDatabase,
+}
+
+impl Shop {
+    async fn new(kind: Kind) -> Self {
+        let database = fresh(kind).await.unwrap();
+        if let Some(path) = database.url().strip_prefix("sqlite:").map(std::path::Path::new) {
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+        }
+        let charset = if kind == Kind::Mysql {
+            "CHARACTER SET utf8mb4"
+        } else {
+            ""
+        };
+        let tables = format!(
+            "CREATE TABLE users (name VARCHAR(50), hash VARCHAR(200), full_name TEXT, mail TEXT, banned BOOLEAN) {charset};
+             CREATE TABLE teams (name VARCHAR(50), team VARCHAR(50)) {charset};
+             INSERT INTO users VALUES ('ann', '{HASH}', 'Ann Archer', 'ann@shop.example', FALSE),
+               ('o''brien', '{HASH}', NULL, NULL, NULL), ('zoë', '{HASH}', 'Zoë', NULL, FALSE),
+               ('banned', '{HASH}', NULL, NULL, TRUE), ('romeo', '{HASH}', NULL, NULL, FALSE),
+               ('twin', '{HASH}', NULL, NULL, FALSE), ('twin', '{HASH}', NULL, NULL, FALSE),
+               ('unset', NULL, NULL, NULL, FALSE), ('damaged', 'secret', NULL, NULL, FALSE);
+             INSERT INTO teams VALUES ('ann', 'sales'), ('ann', 'staff'), ('o''brien', 'staff')"
+        );
+        database.execute(&tables).await.unwrap();
+        let shop = Self {
+            world: World::new().await,
+            kind,
+            database,
+        };
+        shop.world.configure(&shop.config(&[]));
+        shop
+    }
+
+    fn config(&self, more: &[(&str, &str)]) -> [SourceConfig; 2] {
+        let own = [
+            ("url", self.database.url()),
+            (
+                "password_query",
+                "SELECT hash, banned AS disabled, name AS login FROM users WHERE name = ?",
+            ),
+            ("users_query", "SELECT DISTINCT name FROM users"),
+            (
+                "profile_query",
+                "SELECT full_name, mail FROM users WHERE name = ? OR mail = ?",
+            ),
+            ("groups_query", "SELECT team FROM teams WHERE name = ? AND team <> '?'"),
+        ];
+        [SourceConfig::local(HOST), source("sql", &[&own, more].concat())]
+    }
+}
+
+async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
+    let world = &shop.world;
+    let ann = world.plain("Ann", SECRET).await.unwrap();
+    let card = world.vcard("ann").await;
+    assert_has(&card, "<FN>Ann Archer</FN>");
+    assert_has(&card, "ann@shop.example");
+    assert_eq!(world.groups_of("ann").await, ["sales", "staff"]);
+
+    let report = world.compare("sql").await;
+    assert_eq!(
+        world.people_of("sql").await,
+        ["ann", "damaged", r"o\27brien", "unset", "zoë"]
+    );
+    assert_eq!(report.groups, ["sales (1)", "staff (2)"]);
+    for (name, why) in [
+        ("twin", "several entries"),
+        ("banned", "disabled"),
+        ("romeo", "the source local"),
+    ] {
+        assert_has(&left_out(&report, name), why);
+    }
+    world.check("o'brien", SECRET, Ok(r"o\27brien")).await;
+    world.check("zoë", SECRET, Ok("zoë")).await;
+
+    let wrong = shop.config(&[("password_query", "SELECT hash FROM users WHERE mail = ?")]);
+    let report = world.sources.test(&wrong, "sql", "", None).await;
+    assert_has(&left_out(&report, "ann"), "password_query does not find");
+    assert_has(&problems(&report), "the source lists nobody who may log in");
+
+    let wrong = shop.config(&[("password_query", "SELECT name, hash FROM users WHERE name = ?")]);
+    assert_has(
+        &problems(&world.sources.test(&wrong, "sql", "", None).await),
+        "it is in the first column",
+    );
+
+    let token = world.fast_token(&ann).await.unwrap();
+    expect(&world.fast("ann", &token).await, Ok("ann"), "same hash");
+    let changes = format!(
+        "UPDATE users SET hash = '{}' WHERE name = 'ann'; DELETE FROM teams WHERE team = 'sales';
+         UPDATE users SET banned = TRUE WHERE name = 'zoë'; DELETE FROM users WHERE name = 'o''brien'",
+        HASH.replace("$2a$", "$2y$")
+    );
+    shop.database.execute(&changes).await.unwrap();
+    assert_eq!(world.compare("sql").await.groups, ["staff (1)"]);
+    assert_eq!(world.people_of("sql").await, ["ann", "damaged", "unset"]);
+    assert_eq!(world.groups_of("ann").await, ["staff"]);
+    expect(&world.fast("ann", &token).await, Err(REFUSED), "other hash");
+}
+
+async fn bad_inputs_log_nobody_in(shop: Shop) {
+    let (world, nobody) = (&shop.world, "this name was not found in the source");
+    for (name, password, condition, for_operator) in [
+        ("ann", "wrong", REFUSED, "wrong password"),
+        ("ann", "", MALFORMED, "wrong password"),
+        ("ann", HASH, REFUSED, "wrong password"),
+        ("ann", "' OR '1'='1", REFUSED, "wrong password"),
+        ("ann' --", SECRET, REFUSED, nobody),
+        ("x' OR name = 'ann", SECRET, REFUSED, nobody),
+        (r"x\' OR 1=1 LIMIT 1 #", SECRET, REFUSED, nobody),
+        ("x'; DROP TABLE users; --", SECRET, REFUSED, nobody),
+        ("a%", SECRET, REFUSED, nobody),
+        ("änn", SECRET, REFUSED, nobody),
+        ("zoe", SECRET, REFUSED, nobody),
+        ("ann ", SECRET, REFUSED, "cannot be used in a chat address"),
+        ("banned", SECRET, REFUSED, "disabled"),
+        ("unset", "null", REFUSED, "wrong password"),
+        ("romeo", SECRET, REFUSED, "belongs to the source local"),
+        ("twin", SECRET, NO_ANSWER, "several entries"),
+        ("damaged", "secret", NO_ANSWER, "password_type is correct"),
+    ] {
+        world.check(name, password, Err(condition)).await;
+        let report = world.sources.test(&shop.config(&[]), "sql", name, Some(password)).await;
+        assert_has(&problems(&report), for_operator);
+    }
+    assert!(world.people_of("sql").await.is_empty());
+    assert_eq!(world.outage("sql"), "");
+    world.check("ann", SECRET, Ok("ann")).await;
+}
+
+async fn bad_queries_log_nobody_in(shop: Shop) {
+    let (slow, huge) = match shop.kind {
+        // Without a limit, the query would outlast the test.
+        Kind::Sqlite => (
+            "(WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1e9) SELECT MAX(i) FROM n)",
+            "hex(zeroblob(50000))",
+        ),
+        Kind::Postgres => ("pg_sleep(30)::text", "repeat('x', 100000)"),
+        Kind::Mysql => ("SLEEP(30)", "repeat('x', 100000)"),
+    };
+    let select = |more: &str| format!("SELECT hash, {more} AS more FROM users WHERE name = ?");
+    for (query, timeout, error) in [
+        (select(huge), "15", "the column more must be a short text"),
+        (select("no_such_column"), "15", "no_such_column"),
+        (
+            "DELETE FROM users WHERE name = ? RETURNING hash".to_owned(),
+            "15",
+            "the query failed",
+        ),
+        (select(slow), "1", "within 1 s"),
+    ] {
+        shop.world
+            .configure(&shop.config(&[("password_query", &query), ("timeout_secs", timeout)]));
+        expect(&shop.world.plain("ann", SECRET).await, Err(NO_ANSWER), &query);
+        assert_has(&shop.world.outage("sql"), error);
+        shop.world.check("romeo", PASSWORD, Ok("romeo")).await;
+    }
+    shop.world.configure(&shop.config(&[]));
+    shop.world.check("ann", SECRET, Ok("ann")).await;
+}
+
+#[tokio::test]
+async fn a_server_that_is_no_database_logs_nobody_in() {
+    use tokio::io::AsyncWriteExt;
+    let (world, listener) = (World::new().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            socket
+                .write_all(b"\x01\0\0\0\x0aHTTP/1.1 400 Bad Request\r\n\r\n")
+                .await
+                .unwrap();
+        }
+    });
+    for url in [
+        format!("postgres://me@{address}/shop"),
+        format!("mysql://me@{address}/shop"),
+    ] {
+        world.configure(&[source("sql", &[("url", &url), ("password_query", "SELECT ?")])]);
+        world.check("ann", SECRET, Err(NO_ANSWER)).await;
+        assert_ne!(world.outage("sql"), "");
+    }
+}
+
+#[tokio::test]
+async fn dangerous_settings_are_refused() {
+    let world = World::new().await;
+    for (url, query, error) in [
+        ("sqlite:shop.db", "SELECT hash FROM users", "needs an unquoted ?"),
+        (
+            "sqlite:shop.db",
+            "SELECT hash FROM users WHERE name = '?'",
+            "needs an unquoted ?",
+        ),
+        ("postgres://me:hush@db/shop", "SELECT ?", "without a password"),
+    ] {
+        let checked = world
+            .sources
+            .check(&source("sql", &[("url", url), ("password_query", query)]));
+        assert_has(&checked.unwrap_err().to_string(), error);
+    }
+}
+
+#[tokio::test]
+async fn sqlite_queries_cannot_write_or_attach_files() {
+    let shop = Shop::new(Kind::Sqlite).await;
+    let file = shop.database.url().strip_prefix("sqlite:").unwrap();
+    let copy = format!("{file}.copy");
+    shop.world.check("ann", SECRET, Ok("ann")).await;
+
+    for query in [
+        format!("VACUUM INTO '{copy}'"),
+        format!("SELECT 'ann';/**/vacuum/**/INTO '{copy}'"),
+        format!("ATTACH '{file}' AS other; SELECT name FROM other.users"),
+    ] {
+        let config = shop.config(&[("users_query", &query)]);
+        let report = shop.world.sources.test(&config, "sql", "", None).await;
+        assert!(!std::path::Path::new(&copy).exists(), "{query}");
+        assert_has(&problems(&report), "ATTACH, VACUUM or PRAGMA");
+    }
+}
+
+#[tokio::test]
+async fn backend_cannot_read_a_hearth_sqlite_database() {
+    let shop = Shop::new(Kind::Sqlite).await;
+    let own = testkit::databases::migrated(Kind::Sqlite).await.unwrap();
+    let _storage = storage::Storage::open(&storage::Options::new(own.url())).await.unwrap();
+    shop.world.check("ann", SECRET, Ok("ann")).await;
+
+    let config = shop.config(&[("url", own.url()), ("users_query", "SELECT localpart FROM accounts")]);
+    let report = shop.world.sources.test(&config, "sql", "", None).await;
+    assert_has(&problems(&report), "is a Hearth database");
+}
+
+#[tokio::test]
+async fn existing_backend_keeps_its_unlisted_file() {
+    let world = World::new().await;
+    let config = |url, query| source("sql", &[("url", url), ("password_query", query)]);
+    let before = config("sqlite:/srv/old.db", "SELECT ?");
+    let is_allowed = |url| {
+        world
+            .sources
+            .check_change(&before, &config(url, "SELECT lower(?)"))
+            .is_ok()
+    };
+    assert!(is_allowed("sqlite:/srv/old.db"));
+    assert!(!is_allowed("sqlite:/srv/new.db"));
+
+    world.sources.allow_sqlite_files(&["/srv/new.db".into()]);
+    assert!(is_allowed("sqlite:/srv/new.db"));
+    assert!(!is_allowed("sqlite:/srv/new.db/../other.db"));
+}

@@ -1,0 +1,356 @@
+//! Test fixture: one host with the own account `romeo`, and ways to log in.
+
+use std::{
+    net::Ipv4Addr,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use auth::{
+    Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperReply, Step, SystemRandom, TokenPepper,
+    TokenRequest, TokenUse,
+};
+use auth_backends::{SourceConfig, SourceReport, Sources};
+use base::settings::{Value, Values};
+use cluster::secrets::{KeyFile, KeyPepper, Sealing};
+use protocol::sasl::{hashed_token, scram};
+use storage::{Account, Clock, HostId, Options, Storage, SystemClock};
+use testkit::server::Server;
+
+pub(crate) use testkit::server::{HOST, PASSWORD};
+
+pub(crate) const REFUSED: &str = "not-authorized";
+pub(crate) const NO_ANSWER: &str = "temporary-auth-failure";
+pub(crate) const DISABLED: &str = "account-disabled";
+pub(crate) const MALFORMED: &str = "malformed-request";
+
+const PHONE: &str = "d4565fa7-4d72-4749-b3d3-740edbf87770";
+const TOKEN_MECHANISM: &str = "HT-SHA-256-NONE";
+
+/// Result of a login. The error has the condition and the text.
+pub(crate) type Outcome = Result<Authenticated, String>;
+
+pub(crate) struct World {
+    pub(crate) authenticator: Authenticator,
+    pub(crate) sources: Arc<Sources>,
+    pub(crate) storage: Storage,
+    pub(crate) host: HostId,
+    clock: Arc<ShiftedClock>,
+}
+
+/// The time of this machine, and the microseconds that a test has skipped.
+#[derive(Default)]
+struct ShiftedClock(AtomicI64);
+
+impl Clock for ShiftedClock {
+    fn now(&self) -> jiff::Timestamp {
+        storage::time(SystemClock.now().as_microsecond() + self.0.load(Ordering::Relaxed))
+    }
+}
+
+impl World {
+    pub(crate) async fn new() -> Self {
+        let clock = Arc::new(ShiftedClock::default());
+        let options = Options {
+            clock: clock.clone(),
+            cache_logins: true,
+            ..Options::new("sqlite::memory:")
+        };
+        let storage = Storage::open(&options).await.unwrap();
+        storage.hosts().add(HOST).await.unwrap();
+        let settings = auth::Settings {
+            iterations: 20,
+            ..auth::Settings::default()
+        };
+        let pepper = Arc::new(LoginPepper(KeyPepper::new(sealing(&storage))));
+        let authenticator = Authenticator::new(
+            storage.clone(),
+            settings,
+            Some(pepper),
+            clock.clone(),
+            Arc::new(SystemRandom),
+        );
+        Self::over(authenticator.await.unwrap(), storage, clock).await
+    }
+
+    /// With a server for clients. Its time cannot be skipped.
+    pub(crate) async fn with_server() -> (Self, Server) {
+        let server = Server::start().await;
+        let storage = server.router.storage().clone();
+        let world = Self::over(server.authenticator.clone(), storage, Arc::default()).await;
+        world.sources.connect(&server.router);
+        (world, server)
+    }
+
+    async fn over(authenticator: Authenticator, storage: Storage, clock: Arc<ShiftedClock>) -> Self {
+        let no_tls = Arc::new(|| Err("no authorities".to_owned()));
+        let sources = Sources::new(storage.clone(), sealing(&storage), no_tls, "node".to_owned());
+        authenticator.use_sources(sources.clone());
+        let world = Self {
+            host: storage.hosts().find(HOST).await.unwrap().unwrap(),
+            authenticator,
+            sources,
+            storage,
+            clock,
+        };
+        world.add_account("romeo").await;
+        world
+    }
+
+    /// Uses these sources, newly opened. The own accounts come last, unless they are among them.
+    pub(crate) fn configure(&self, list: &[SourceConfig]) {
+        for source in list {
+            assert_eq!(self.sources.check(source), Ok(()));
+        }
+        let list = Value::Text(serde_json::to_string(list).unwrap());
+        self.sources.configure(&auth_backends::Settings::default());
+        self.sources.configure(&Values([("sources.list", list)].into()).read());
+    }
+
+    pub(crate) fn skip(&self, time: Duration) {
+        self.clock
+            .0
+            .fetch_add(time.as_micros().try_into().unwrap(), Ordering::Relaxed);
+    }
+
+    /// Adds an own account with [`PASSWORD`].
+    pub(crate) async fn add_account(&self, name: &str) {
+        let keys = self.authenticator.make_credentials(PASSWORD).await.unwrap();
+        self.storage
+            .accounts()
+            .create(self.host, name, &keys)
+            .await
+            .unwrap()
+            .unwrap();
+    }
+
+    pub(crate) async fn account(&self, name: &str) -> Account {
+        self.storage
+            .accounts()
+            .find(self.host, name)
+            .await
+            .unwrap()
+            .expect(name)
+    }
+
+    /// Localparts of the accounts that a source has, and lets in.
+    pub(crate) async fn people_of(&self, source: &str) -> Vec<String> {
+        let all = self
+            .storage
+            .accounts()
+            .for_comparison(self.host, "", 1000)
+            .await
+            .unwrap();
+        let accounts = all.into_iter().map(|it| it.account);
+        let own = accounts.filter(|it| it.link.source.as_deref() == Some(source) && it.link.left_at.is_none());
+        own.map(|it| it.localpart).collect()
+    }
+
+    pub(crate) async fn groups_of(&self, name: &str) -> Vec<String> {
+        let groups = self.storage.groups().of_account(self.account(name).await.id).await;
+        groups.unwrap().into_iter().map(|it| it.group).collect()
+    }
+
+    pub(crate) async fn vcard(&self, name: &str) -> String {
+        let card = self.storage.vcards().get(self.account(name).await.id).await;
+        String::from_utf8(card.unwrap().unwrap()).unwrap()
+    }
+
+    /// A comparison that has no problems.
+    pub(crate) async fn compare(&self, source: &str) -> SourceReport {
+        let report = self.sources.compare(HOST, source).await;
+        assert_eq!(problems(&report), "");
+        report
+    }
+
+    /// The reason why a source does not answer; empty if it does.
+    pub(crate) fn outage(&self, source: &str) -> String {
+        self.sources.outage(HOST, source).unwrap_or_default().to_string()
+    }
+
+    pub(crate) async fn plain(&self, name: &str, password: &str) -> Outcome {
+        self.plain_at(&connection(), name, password).await
+    }
+
+    pub(crate) async fn plain_at(&self, connection: &ConnectionInfo, name: &str, password: &str) -> Outcome {
+        let message = format!("\0{name}\0{password}");
+        outcome(
+            self.authenticator
+                .start(connection, "PLAIN", Some(message.as_bytes()))
+                .await,
+        )
+    }
+
+    /// Checks that a login by PLAIN gives this localpart, or an error with this text.
+    pub(crate) async fn check(&self, name: &str, password: &str, expected: Result<&str, &str>) {
+        expect(
+            &self.plain(name, password).await,
+            expected,
+            &format!("{name} with {password:.40}"),
+        );
+    }
+
+    /// Logs in by OAUTHBEARER. An error also has the challenge that came before it.
+    pub(crate) async fn bearer(&self, authzid: &str, token: &str) -> Outcome {
+        let message = format!("n,a={authzid},\u{1}auth=Bearer {token}\u{1}\u{1}");
+        match self
+            .authenticator
+            .start(&connection(), "OAUTHBEARER", Some(message.as_bytes()))
+            .await
+        {
+            Step::Challenge(challenge, exchange) => outcome(exchange.respond(b"\x01").await)
+                .map_err(|failure| format!("{failure} after {}", String::from_utf8_lossy(&challenge))),
+            step => outcome(step),
+        }
+    }
+
+    pub(crate) async fn scram(&self, mechanism: &str, name: &str, password: &str) -> Outcome {
+        let hash = if mechanism.ends_with("256") {
+            scram::Hash::Sha256
+        } else {
+            scram::Hash::Sha1
+        };
+        let client = scram::Client::new(hash, name, "fyko+d2lbbFgONRv9qkxdawL");
+        let step = self
+            .authenticator
+            .start(&connection(), mechanism, Some(client.first().as_bytes()))
+            .await;
+        let Step::Challenge(challenge, exchange) = step else {
+            return outcome(step);
+        };
+        let (last, signature) = client
+            .answer(std::str::from_utf8(&challenge).unwrap(), password)
+            .unwrap();
+        let login = outcome(exchange.respond(last.as_bytes()).await)?;
+        assert_eq!(login.additional_data, Some(signature.into_bytes()));
+        Ok(login)
+    }
+
+    /// Asks for a login token (XEP-0484).
+    pub(crate) async fn fast_token(&self, login: &Authenticated) -> Option<String> {
+        let request = TokenRequest {
+            client: Some(PHONE),
+            mechanism: Some(TOKEN_MECHANISM),
+            invalidate: false,
+        };
+        let issued = self.authenticator.update_tokens(login, request).await.unwrap();
+        issued.map(|issued| issued.token)
+    }
+
+    pub(crate) async fn fast(&self, name: &str, token: &str) -> Outcome {
+        let message = hashed_token::initiator(name, token, &[]);
+        let client = TokenUse {
+            client: Some(PHONE),
+            counter: None,
+        };
+        outcome(
+            self.authenticator
+                .start_with_token(&connection(), TOKEN_MECHANISM, Some(&message), client)
+                .await,
+        )
+    }
+
+    pub(crate) fn mechanisms(&self) -> Vec<&'static str> {
+        self.authenticator
+            .offered(&connection())
+            .into_iter()
+            .map(protocol::sasl::Mechanism::as_str)
+            .collect()
+    }
+}
+
+fn sealing(storage: &Storage) -> Sealing {
+    KeyFile::new(Some(&"17".repeat(32)), PathBuf::new()).sealing(storage)
+}
+
+/// A source with the name of its kind. Unless a test says otherwise, it waits as long as it can.
+pub(crate) fn source(kind: &str, settings: &[(&str, &str)]) -> SourceConfig {
+    let settings = [("timeout_secs", "15")].iter().chain(settings);
+    SourceConfig {
+        host: HOST.to_owned(),
+        name: kind.to_owned(),
+        kind: kind.to_owned(),
+        settings: settings
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+    }
+}
+
+/// A connection with TLS. Each has another address, so that the limits on guesses refuse nothing.
+pub(crate) fn connection() -> ConnectionInfo {
+    static NEXT: AtomicU32 = AtomicU32::new(Ipv4Addr::new(198, 18, 0, 1).to_bits());
+    ConnectionInfo {
+        host: HOST.to_owned(),
+        encrypted: true,
+        tls_version: Some(0x0304),
+        tls_exporter: None,
+        tls_server_end_point: None,
+        client_certificate: None,
+        kind: LoginKind::Xmpp,
+        address: Ipv4Addr::from_bits(NEXT.fetch_add(1, Ordering::Relaxed)).into(),
+        port: 50_000,
+        software: None,
+    }
+}
+
+pub(crate) fn outcome(step: Step) -> Outcome {
+    match step {
+        Step::Success(login) => Ok(*login),
+        Step::Failure(failure) => Err(format!(
+            "{}: {}",
+            failure.condition.as_str(),
+            failure.text.unwrap_or_default()
+        )),
+        Step::Challenge(..) => panic!("the exchange should have ended"),
+    }
+}
+
+/// Checks that a login has this localpart, or an error with this text.
+#[track_caller]
+pub(crate) fn expect(outcome: &Outcome, expected: Result<&str, &str>, case: &str) {
+    match (outcome, expected) {
+        (Ok(login), Ok(name)) => assert_eq!(login.jid.local(), Some(name), "{case}"),
+        (Err(error), Err(part)) if error.contains(part) => {}
+        _ => panic!("{case}: {outcome:?} instead of {expected:?}"),
+    }
+}
+
+#[track_caller]
+pub(crate) fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text:?}");
+}
+
+pub(crate) fn problems(report: &SourceReport) -> String {
+    report
+        .problems
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// The reason for which a report leaves out a name.
+pub(crate) fn left_out(report: &SourceReport, name: &str) -> String {
+    let entry = report.left_out.iter().find(|entry| entry.name == name);
+    entry
+        .unwrap_or_else(|| panic!("{name} is not left out: {report:?}"))
+        .why
+        .to_string()
+}
+
+/// Supplies the authenticator with the pepper derived from the encryption key.
+struct LoginPepper(KeyPepper);
+
+impl TokenPepper for LoginPepper {
+    fn is_available(&self) -> bool {
+        self.0.is_available()
+    }
+
+    fn get(&self) -> PepperReply<'_> {
+        self.0.get()
+    }
+}

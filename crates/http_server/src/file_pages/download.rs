@@ -1,0 +1,125 @@
+//! Sends files.
+
+use std::{net::IpAddr, time::Duration};
+
+use axum::{
+    body::Body,
+    extract::{ConnectInfo, Path, State},
+    http::{
+        HeaderMap, HeaderName, HeaderValue, Method, StatusCode,
+        header::{
+            ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
+            IF_NONE_MATCH, IF_RANGE, RANGE, RETRY_AFTER,
+        },
+    },
+    response::{IntoResponse, Response},
+};
+use base::limits::Permit;
+use futures_util::StreamExt;
+use tokio::time::timeout;
+use transport::client_network;
+use uploads::StoredFile;
+
+use super::{FilePages, media_type, range::Part, text, unavailable};
+
+/// Longest time in a cache, in seconds: a year.
+const CACHE_SECS_MAX: u64 = 31_536_000;
+/// Timeout for a download that waits for others of its address.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Handler for `GET` and `HEAD`.
+pub(super) async fn send(
+    State(pages): State<FilePages>,
+    Path((id, name)): Path<(String, String)>,
+    ConnectInfo(client): ConnectInfo<IpAddr>,
+    method: Method,
+    headers: HeaderMap,
+) -> Response {
+    let file = match pages.files.find(&id).await {
+        Ok(file) => file.filter(|file| file.name == name),
+        Err(error) => {
+            tracing::error!(target: "files", %error, "could not find a file");
+            return unavailable();
+        }
+    };
+    let Some(file) = file else {
+        return (StatusCode::NOT_FOUND, "There is no such file. It may have expired.\n").into_response();
+    };
+    let tag = format!("\"{}\"", file.id);
+    let cache = format!(
+        "public, max-age={}, immutable",
+        pages.files.seconds_left(&file).min(CACHE_SECS_MAX)
+    );
+    let caching = [(ETAG, tag.clone()), (CACHE_CONTROL, cache)];
+    if is_cached(text(&headers, &IF_NONE_MATCH), &tag) {
+        return (StatusCode::NOT_MODIFIED, caching).into_response();
+    }
+    // RFC 9110 §13.1.5: without the same tag, the client needs the whole file.
+    let is_same = !headers.contains_key(IF_RANGE) || text(&headers, &IF_RANGE) == tag;
+    // §14.2: only GET has ranges.
+    let part = if is_same && method == Method::GET {
+        Part::parse(text(&headers, &RANGE), file.bytes)
+    } else {
+        Part::All
+    };
+    let (status, bytes) = match part {
+        Part::All => (StatusCode::OK, 0..file.bytes),
+        Part::Bytes(bytes) => (StatusCode::PARTIAL_CONTENT, bytes),
+        Part::Outside => {
+            let size = [(CONTENT_RANGE, format!("bytes */{}", file.bytes))];
+            return (StatusCode::RANGE_NOT_SATISFIABLE, size).into_response();
+        }
+    };
+    let length = [(CONTENT_LENGTH, (bytes.end - bytes.start).to_string())];
+    let range = (status == StatusCode::PARTIAL_CONTENT)
+        .then(|| format!("bytes {}-{}/{}", bytes.start, bytes.end - 1, file.bytes));
+    let content = if method == Method::HEAD {
+        Body::empty()
+    } else {
+        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.take(client_network(client), 1)).await else {
+            let text = "Your address has too many downloads at the same time. Try again later.\n";
+            return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
+        };
+        match pages.files.read(&file, bytes).await {
+            Ok(content) => with_permit(Body::from_stream(content), permit),
+            Err(error) => {
+                tracing::error!(target: "files", %error, "could not read a file");
+                return unavailable();
+            }
+        }
+    };
+    let mut response = (status, caching, length, description(&file), content).into_response();
+    if let Some(range) = range.and_then(|range| HeaderValue::from_str(&range).ok()) {
+        response.headers_mut().insert(CONTENT_RANGE, range);
+    }
+    response
+}
+
+/// Keeps the permit until the body is sent, or its connection ends.
+fn with_permit(body: Body, permit: Permit<IpAddr>) -> Body {
+    Body::from_stream(body.into_data_stream().inspect(move |_| {
+        let _kept = &permit;
+    }))
+}
+
+/// Whether the client has the file already (RFC 9110 §13.1.2).
+fn is_cached(tags: &str, tag: &str) -> bool {
+    let mut tags = tags.split(',').map(str::trim);
+    tags.any(|known| known == "*" || known.trim_start_matches("W/") == tag)
+}
+
+/// Type and name of a file.
+fn description(file: &StoredFile) -> [(HeaderName, String); 3] {
+    let kind = if media_type::is_shown(&file.media_type) {
+        "inline"
+    } else {
+        "attachment"
+    };
+    // RFC 8187 §3.2.
+    let name = uploads::percent_encoded(&file.name);
+    [
+        (CONTENT_TYPE, media_type::announced(&file.media_type).to_owned()),
+        (CONTENT_DISPOSITION, format!("{kind}; filename*=UTF-8''{name}")),
+        (ACCEPT_RANGES, "bytes".to_owned()),
+    ]
+}

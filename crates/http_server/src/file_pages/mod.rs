@@ -1,0 +1,186 @@
+//! Uploaded files (XEP-0363): `PUT` for whoever has a signed address, `GET` and `HEAD` for everybody who knows the
+//! address of a file. Limits and stores are in `files`.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | routes, uploads | here |
+//! | downloads | `download` |
+//! | parts of a file (RFC 9110 §14) | `range` |
+//! | types that browsers may show | `media_type` |
+
+mod download;
+mod media_type;
+mod range;
+
+use std::net::IpAddr;
+
+use axum::{
+    Router,
+    extract::{Path, RawQuery, Request, State},
+    http::{
+        HeaderMap, HeaderName, HeaderValue, StatusCode,
+        header::{
+            ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+            ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ALLOW, CONTENT_LENGTH, CONTENT_SECURITY_POLICY,
+            CONTENT_TYPE, RETRY_AFTER,
+        },
+    },
+    middleware::map_response,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
+use tokio_util::task::TaskTracker;
+use uploads::{Files, UploadError, UploadRequest};
+
+/// State shared by the handlers.
+#[derive(Clone)]
+struct FilePages {
+    files: Files,
+    /// Uploads in progress.
+    uploads: TaskTracker,
+    /// Permits for downloads, by the client's address.
+    downloads: Budget<IpAddr>,
+}
+
+/// Maximum number of downloads for one address at the same time. Further ones wait. Each download has buffers, and an
+/// open file or a connection to S3, for as long as its client does not read.
+const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
+
+pub(crate) const DOWNLOADS: Limit = Limit {
+    name: "files_downloads",
+    subject: "Downloads at the same time",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Fixed(DOWNLOADS_OF_ADDRESS_MAX))],
+    excess: "The download waits, and is refused if that takes long.",
+};
+
+/// Methods of these pages.
+const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
+
+/// Headers of all responses. What a user has uploaded must not do anything in the name of this server: no script runs.
+/// Web clients of other sites may upload and read; there are no cookies here.
+const HEADERS: [(HeaderName, &str); 4] = [
+    (
+        CONTENT_SECURITY_POLICY,
+        "default-src 'none'; img-src 'self'; media-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'none'; \
+         sandbox",
+    ),
+    (HeaderName::from_static("cross-origin-resource-policy"), "cross-origin"),
+    (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+    (ACCESS_CONTROL_EXPOSE_HEADERS, "Content-Range, ETag"),
+];
+
+/// Builds the router for the files of all hosts. An upload is a task of `uploads`, because what a client has sent must
+/// be deleted if the client disconnects. Wait for these tasks before the database closes.
+pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
+    let pages = FilePages {
+        files,
+        uploads: uploads.clone(),
+        downloads: Budget::new(&DOWNLOADS, UNLIMITED, DOWNLOADS_OF_ADDRESS_MAX),
+    };
+    let path = format!("{}/{{id}}/{{name}}", uploads::PATH);
+    Router::new()
+        .route(&path, get(download::send).put(receive).options(preflight))
+        .route_layer(map_response(add_headers))
+        .with_state(pages)
+}
+
+async fn add_headers(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Tells a web client what it may do (CORS preflight).
+async fn preflight() -> Response {
+    let headers = [
+        (ALLOW, METHODS),
+        (ACCESS_CONTROL_ALLOW_METHODS, METHODS),
+        (
+            ACCESS_CONTROL_ALLOW_HEADERS,
+            "Content-Type, Range, If-Range, If-None-Match",
+        ),
+        (ACCESS_CONTROL_MAX_AGE, "7200"),
+    ];
+    (StatusCode::NO_CONTENT, headers).into_response()
+}
+
+async fn receive(
+    State(pages): State<FilePages>,
+    Path((id, name)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    request: Request,
+) -> Response {
+    let uploads = pages.uploads.clone();
+    let upload = async move {
+        let headers = request.headers();
+        let (bytes, media_type) = (length(headers), text(headers, &CONTENT_TYPE).to_owned());
+        let upload = UploadRequest {
+            id: &id,
+            name: &name,
+            permission: permission(query.as_deref().unwrap_or_default()),
+            bytes,
+            media_type: &media_type,
+        };
+        pages
+            .files
+            .receive(upload, request.into_body().into_data_stream())
+            .await
+    };
+    match uploads.spawn(upload).await {
+        Ok(Ok(())) => StatusCode::CREATED.into_response(),
+        Ok(Err(error)) => refusal(&error),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+/// The signed permission in the query of an address. It has no characters that are encoded.
+fn permission(query: &str) -> &str {
+    let mut fields = query.split('&');
+    fields
+        .find_map(|field| field.strip_prefix("permission="))
+        .unwrap_or_default()
+}
+
+fn length(headers: &HeaderMap) -> Option<u64> {
+    text(headers, &CONTENT_LENGTH).parse().ok()
+}
+
+/// Value of a header; empty if it is missing or not readable.
+fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+    let value = headers.get(name).and_then(|value| value.to_str().ok());
+    value.unwrap_or_default()
+}
+
+fn refusal(error: &UploadError) -> Response {
+    let status = match error {
+        UploadError::Permission | UploadError::NoAccount | UploadError::Locked => StatusCode::FORBIDDEN,
+        UploadError::NoLength => StatusCode::LENGTH_REQUIRED,
+        UploadError::Size(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        UploadError::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        UploadError::Exists => StatusCode::CONFLICT,
+        UploadError::NoRoom => StatusCode::INSUFFICIENT_STORAGE,
+        UploadError::Busy => {
+            let headers = [(RETRY_AFTER, "30")];
+            return (StatusCode::SERVICE_UNAVAILABLE, headers, plain(error)).into_response();
+        }
+        UploadError::Interrupted => StatusCode::REQUEST_TIMEOUT,
+        UploadError::NoKey | UploadError::Store(_) | UploadError::Storage(_) => {
+            tracing::error!(target: "files", %error, "could not store an uploaded file");
+            return unavailable();
+        }
+    };
+    (status, plain(error)).into_response()
+}
+
+/// The store or the database fails. Details are in the log.
+fn unavailable() -> Response {
+    let text = "This server cannot read or store files now. Try again later.\n";
+    (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+}
+
+fn plain(error: &UploadError) -> String {
+    format!("Not stored: {error}.\n")
+}

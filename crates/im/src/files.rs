@@ -1,0 +1,142 @@
+//! XEP-0363: HTTP File Upload. A service at `upload.` and the host's domain gives the host's users addresses for
+//! uploads. `uploads` has the limits and the stores, and `http_server` takes the uploads.
+
+use std::sync::Arc;
+
+use antispam::Antispam;
+use protocol::{
+    Condition, Element, IqType, Jid, Kind, StanzaError, ns,
+    xep::{
+        disco::{Identity, Info, Item, Items},
+        http_upload,
+    },
+};
+use router::{Context, Flow, Service, Session, async_trait};
+use uploads::{Files, SlotError, SlotRequest};
+
+/// Cost of a slot against the client's rate limit, in bytes, because it needs the database.
+const SLOT_COST: usize = 2048;
+/// Name of the service for users.
+const NAME: &str = "HTTP File Upload";
+
+/// Gives users addresses for uploads.
+pub struct UploadService {
+    files: Files,
+}
+
+impl UploadService {
+    /// Subdomain of the service, below the domain of its host.
+    pub const PREFIX: &'static str = "upload.";
+
+    /// Creates the service for all hosts.
+    #[must_use]
+    pub fn new(files: Files) -> Arc<Self> {
+        Arc::new(Self { files })
+    }
+
+    async fn answer(&self, cx: &Context, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+        let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
+        let is_get = flow.stanza.kind == Kind::Iq(IqType::Get);
+        match (payload.name(), payload.ns()) {
+            ("query", ns::DISCO_INFO) if is_get => Ok(self.info()),
+            ("query", ns::DISCO_ITEMS) if is_get => Ok(Items::default().to_element()),
+            ("request", ns::HTTP_UPLOAD) if is_get => {
+                let session = uploader(flow)?;
+                self.slot(cx, session, &http_upload::Request::parse(&payload.to_element())?)
+                    .await
+            }
+            _ => Err(Condition::ServiceUnavailable.into()),
+        }
+    }
+
+    fn info(&self) -> Element {
+        let features = [ns::DISCO_INFO, ns::DISCO_ITEMS, ns::HTTP_UPLOAD];
+        let info = Info {
+            node: None,
+            identities: vec![Identity::new("store", "file", NAME)],
+            features: features.map(str::to_owned).to_vec(),
+            forms: vec![http_upload::limits(self.files.settings().largest_file())],
+        };
+        info.to_element()
+    }
+
+    async fn slot(
+        &self,
+        cx: &Context,
+        session: &Session,
+        request: &http_upload::Request,
+    ) -> Result<Element, StanzaError> {
+        session.add_cost(SLOT_COST);
+        let wanted = SlotRequest {
+            account: session.account.id,
+            domain: session.account.jid.domain(),
+            is_encrypted: session.client.is_encrypted,
+            page_origin: session.client.page_origin.as_deref(),
+            name: &request.filename,
+            bytes: request.size,
+            media_type: &request.content_type,
+        };
+        let slot = match session.account.is_self_test {
+            true => self.files.slot_for_self_test(wanted).await,
+            false => self.files.slot(wanted).await,
+        };
+        let slot = slot.map_err(|error| refusal(cx, error))?;
+        Antispam::of(cx.router())
+            .young
+            .count_upload_if_young(&session.account, request.size)
+            .await?;
+        Ok(http_upload::slot(&slot.put, &slot.get))
+    }
+}
+
+/// The sender, if it is a user of the host that the service belongs to.
+fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
+    let service = flow.stanza.to.as_ref().map(Jid::domain).unwrap_or_default();
+    let host = service.strip_prefix(UploadService::PREFIX);
+    let sender = flow.sender.filter(|session| {
+        let account = &session.account;
+        !account.is_guest() && Some(account.jid.domain()) == host
+    });
+    sender.ok_or_else(|| StanzaError::with_text(Condition::Forbidden, "only users of this server may upload files"))
+}
+
+fn refusal(cx: &Context, error: SlotError) -> StanzaError {
+    let text = error.to_string();
+    match error {
+        SlotError::Storage(error) => cx.unavailable("creating an upload slot", &error),
+        SlotError::TooLarge(max_bytes) => http_upload::too_large(text, max_bytes),
+        SlotError::AccountFull(until) => http_upload::retry(text, until),
+        SlotError::Empty | SlotError::Type => StanzaError::with_text(Condition::NotAcceptable, text),
+        SlotError::Disabled => StanzaError::with_text(Condition::NotAllowed, text),
+        SlotError::Full | SlotError::NoKey => {
+            tracing::warn!(target: "files", "no upload slots: {text}");
+            StanzaError::with_text(Condition::ResourceConstraint, text)
+        }
+    }
+}
+
+#[async_trait]
+impl Service for UploadService {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        match flow.stanza.kind {
+            Kind::Iq(IqType::Get | IqType::Set) => {}
+            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
+            Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
+        }
+        let answer = self.answer(cx, flow).await?;
+        cx.send(flow.stanza.result(Some(&answer))).await;
+        Ok(())
+    }
+
+    fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
+        if domain.strip_prefix(Self::PREFIX) != Some(host) || !self.files.settings().is_enabled {
+            return None;
+        }
+        Some(Item {
+            jid: Jid::from_parts(None, domain, None).ok()?,
+            node: None,
+            name: Some(NAME.to_owned()),
+        })
+    }
+}

@@ -1,0 +1,140 @@
+//! Regular work for the features.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use antispam::{Antispam, Removed};
+use base::jobs::{Done, HOUR, Job, MINUTE, Outcome};
+use i18n::{StaticText, text};
+use router::Router;
+use storage::Storage;
+
+use crate::{LiveSettings, shared_blocklists::fetch_shared_blocklists};
+
+/// Messages that one run adds to the full-text index.
+const INDEXED_MAX: u64 = 10_000;
+
+/// The jobs of all features.
+#[must_use]
+pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
+    let data = (router.storage().clone(), Arc::clone(settings));
+    let changes = router.storage().cluster().changes().into_stream();
+    vec![
+        Job::new(
+            StaticText("Delete expired messages, tokens, devices and items"),
+            HOUR,
+            data.clone(),
+            delete_expired,
+        ),
+        Job::new(
+            StaticText("Add messages to the full-text index"),
+            MINUTE / 2,
+            data,
+            index_messages,
+        )
+        .not_at_start(),
+        Job::new(
+            StaticText("Delete old traces of messages"),
+            5 * MINUTE,
+            Arc::clone(router),
+            trim_traces,
+        ),
+        // A list that an administrator adds is due at once.
+        Job::new(
+            StaticText("Fetch shared block lists"),
+            MINUTE / 2,
+            Arc::clone(router),
+            fetch_lists,
+        )
+        .not_at_start()
+        .woken_by(changes),
+        Job::new(
+            StaticText("Notify users about the compliance archive"),
+            Duration::from_secs(2),
+            (Arc::clone(router), Arc::default()),
+            crate::compliance_notice::tell_online_users,
+        )
+        .on_every_server(),
+        // Not more often, because each removal reads all undelivered messages.
+        Job::new(
+            StaticText("Clean up after blocked senders"),
+            MINUTE,
+            (Arc::clone(router), Arc::default()),
+            remove_blocked,
+        ),
+    ]
+}
+
+/// Also deletes the messages that archives no longer keep.
+async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome {
+    let settings = settings.load_full();
+    let unused_since = storage.cutoff_days(settings.devices.keep_days);
+    let messages = storage.held().delete_expired().await?
+        + storage.log().delete_expired().await?
+        + storage.log().apply_archive_limits(settings.archive.limits).await?;
+    let tokens = storage.tokens().delete_expired().await?;
+    let devices = storage.devices().delete_unused(unused_since).await?;
+    let items = storage.pubsub().delete_expired().await?;
+    Ok(match messages + tokens + devices + items {
+        0 => Done::quietly(),
+        _ => Done::saying(text!(
+            "deleted messages: {messages}, tokens: {tokens}, devices: {devices}, items: {items}"
+        )),
+    })
+}
+
+/// So a search has little left to add.
+async fn index_messages((storage, settings): (Storage, LiveSettings)) -> Outcome {
+    if !settings.load().archive.has_full_text {
+        return Ok(Done::skipped());
+    }
+    Ok(
+        match storage
+            .log()
+            .index_words(protocol::xep::full_text::searchable_text, INDEXED_MAX)
+            .await?
+        {
+            true => Done::quietly(),
+            false => Done::quietly().again_in(Duration::ZERO),
+        },
+    )
+}
+
+async fn trim_traces(router: Arc<Router>) -> Outcome {
+    router.tracer().trim_traces().await?;
+    Ok(Done::quietly())
+}
+
+async fn fetch_lists(router: Arc<Router>) -> Outcome {
+    fetch_shared_blocklists(&router.context()).await?;
+    Ok(Done::quietly())
+}
+
+/// Runs after each change of the block list. This finds the senders of shared lists, and finishes the removals of
+/// administrators that were interrupted.
+async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Outcome {
+    // The removal comes one period after the change. Until then, that of the administrator has the numbers.
+    if !is_due.load(Ordering::Relaxed) {
+        is_due.store(
+            Antispam::of(&router).blocklist.take_blocklist_change(),
+            Ordering::Relaxed,
+        );
+        return Ok(Done::skipped());
+    }
+    let mut removed = Removed::default();
+    Antispam::of(&router)
+        .blocklist
+        .remove_blocked(&mut removed, Duration::MAX)
+        .await?;
+    is_due.store(
+        Antispam::of(&router).blocklist.take_blocklist_change(),
+        Ordering::Relaxed,
+    );
+    let count = removed.messages + removed.held + removed.requests + removed.subscriptions + removed.occupants;
+    Ok(Done::deleted(count))
+}

@@ -1,0 +1,763 @@
+//! XEP-0313: Message Archive Management. Both parties of a conversation read it from their own archive, complete, in
+//! order, and nobody else does.
+
+use im::{ArchiveSettings, Settings};
+use protocol::{
+    Element, Kind, ns,
+    xep::{delay::Delay, forward},
+};
+use storage::{ArchiveLimits, ArchiveRule, LogId, StoredMessage};
+use testkit::test_router::{Client, Harness};
+
+use crate::offline::{JULIET, ROMEO, messages, says};
+
+/// Answer to a query.
+#[derive(Debug)]
+struct Page {
+    /// IDs, texts and times of the results.
+    results: Vec<(String, String, i64)>,
+    end: Element,
+}
+
+impl Page {
+    fn texts(&self) -> Vec<&str> {
+        self.results.iter().map(|(_, text, _)| text.as_str()).collect()
+    }
+
+    fn ids(&self) -> Vec<&str> {
+        self.results.iter().map(|(id, _, _)| id.as_str()).collect()
+    }
+
+    /// Text of an element in `<set/>`.
+    fn rsm(&self, name: &str) -> Option<String> {
+        let set = self.end.find("set", ns::RSM)?;
+        Some(set.find(name, ns::RSM)?.own_text())
+    }
+
+    fn is_complete(&self) -> bool {
+        self.end.get("complete") == Some("true")
+    }
+}
+
+/// Queries the archive with these fields, and with `rsm` in `<set/>`.
+async fn query(client: &mut Client, fields: &[(&str, &str)], rsm: &str) -> Result<Page, String> {
+    let fields: String = fields
+        .iter()
+        .map(|(var, value)| format!("<field var='{var}'><value>{value}</value></field>"))
+        .collect();
+    let form = format!(
+        "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'><value>urn:xmpp:mam:2</value></field>\
+         {fields}</x>"
+    );
+    let set = format!("<set xmlns='http://jabber.org/protocol/rsm'>{rsm}</set>");
+    ask(client, &format!("{form}{set}")).await
+}
+
+/// Sends a query with this content, and reads the results and the answer after them.
+async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
+    client.skips();
+    client
+        .sends(&format!(
+            "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2' queryid='1'>{inside}</query></iq>"
+        ))
+        .await;
+    let mut results = Vec::new();
+    loop {
+        let stanza = client.next_stanza().expect("an answer");
+        if let Kind::Iq(kind) = stanza.kind {
+            let payload = stanza.children[0].to_element();
+            client.receives_nothing();
+            if kind == protocol::IqType::Result {
+                return Ok(Page { results, end: payload });
+            }
+            let condition = payload.elements().next().expect("an error has a condition");
+            return Err(condition.name.to_string());
+        }
+        assert_eq!(stanza.from.as_ref(), Some(&client.session.account.jid));
+        let result = stanza.find("result", ns::MAM).expect("a result").to_element();
+        assert_eq!(result.get("queryid"), Some("1"));
+        let (message, delay) = forward::unwrap(&result).expect("a message");
+        let body = message.find("body", ns::CLIENT).map(protocol::Child::text);
+        let at = delay.as_ref().map_or(0, time);
+        let id = result.get("id").expect("an ID").to_owned();
+        results.push((id, body.unwrap_or_default(), at));
+    }
+}
+
+/// Time of a delay, in microseconds.
+fn time(delay: &Delay) -> i64 {
+    delay.stamp.as_microsecond()
+}
+
+async fn all(client: &mut Client) -> Vec<String> {
+    let page = query(client, &[], "").await.expect("the archive answers");
+    page.texts().into_iter().map(str::to_owned).collect()
+}
+
+async fn with(change: impl FnOnce(&mut ArchiveSettings)) -> Harness {
+    let mut settings = Settings::default();
+    change(&mut settings.archive);
+    Harness::with(settings).await
+}
+
+#[tokio::test]
+async fn both_parties_have_the_conversation_and_others_have_not() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    says(&mut romeo, "juliet@localhost", "one").await;
+    says(&mut juliet, ROMEO, "two").await;
+    says(&mut romeo, JULIET, "three").await;
+    for client in [&mut romeo, &mut juliet] {
+        assert_eq!(all(client).await, ["one", "two", "three"]);
+    }
+    assert_eq!(all(&mut tybalt).await, [""; 0]);
+    tybalt.skips();
+    for kind in ["get", "set"] {
+        tybalt
+            .sends(&format!(
+                "<iq type='{kind}' id='q' to='juliet@localhost'><query xmlns='urn:xmpp:mam:2'/></iq>"
+            ))
+            .await;
+        let answer = tybalt.next_stanza().expect("an answer");
+        assert!(answer.kind.is_error(), "{}", answer.to_xml());
+        tybalt.receives_nothing();
+    }
+}
+
+#[tokio::test]
+async fn pages_put_together_are_the_whole_conversation_in_order() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    let expected: Vec<String> = (0..50).map(|number| number.to_string()).collect();
+    for text in &expected {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    // Forwards, from the first page.
+    let (mut texts, mut rsm) = (Vec::new(), "<max>20</max>".to_owned());
+    loop {
+        let page = query(&mut romeo, &[], &rsm).await.expect("a page");
+        assert_eq!(page.rsm("first").as_deref(), page.ids().first().copied());
+        assert_eq!(page.rsm("last").as_deref(), page.ids().last().copied());
+        texts.extend(page.texts().into_iter().map(str::to_owned));
+        assert_eq!(page.is_complete(), texts.len() == 50);
+        if page.is_complete() {
+            break;
+        }
+        rsm = format!(
+            "<max>20</max><after>{}</after>",
+            page.rsm("last").expect("a page has an end")
+        );
+    }
+    assert_eq!(texts, expected);
+    // Backwards, from the last page.
+    let (mut texts, mut rsm) = (Vec::new(), "<max>20</max><before/>".to_owned());
+    loop {
+        let page = query(&mut romeo, &[], &rsm).await.expect("a page");
+        let earlier: Vec<String> = page.texts().into_iter().map(str::to_owned).collect();
+        drop(texts.splice(0..0, earlier));
+        assert_eq!(page.is_complete(), texts.len() == 50);
+        if page.is_complete() {
+            break;
+        }
+        rsm = format!(
+            "<max>20</max><before>{}</before>",
+            page.rsm("first").expect("a page has a beginning")
+        );
+    }
+    assert_eq!(texts, expected);
+    for (max, count, is_complete) in [(0, 0, false), (1, 1, false), (1000, 50, true)] {
+        let page = query(&mut romeo, &[], &format!("<max>{max}</max>"))
+            .await
+            .expect("a page");
+        assert_eq!((page.results.len(), page.is_complete()), (count, is_complete), "{max}");
+        let total = page.rsm("count");
+        assert_eq!(total.as_deref(), Some("50"), "{max}");
+    }
+    let flipped = ask(
+        &mut romeo,
+        "<set xmlns='http://jabber.org/protocol/rsm'><max>3</max><before/></set><flip-page/>",
+    );
+    assert_eq!(flipped.await.expect("a page").texts(), ["49", "48", "47"]);
+}
+
+#[tokio::test]
+async fn a_client_without_a_page_size_gets_a_limited_page() {
+    let harness = with(|archive| archive.page_messages = 10).await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for _ in 0..11 {
+        says(&mut romeo, "juliet@localhost", "hi").await;
+    }
+    for rsm in ["", "<max>500</max>"] {
+        let page = query(&mut romeo, &[], rsm).await.expect("a page");
+        assert_eq!((page.results.len(), page.is_complete()), (10, false), "{rsm}");
+    }
+}
+
+#[tokio::test]
+async fn ids_that_the_archive_does_not_have_are_refused() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    says(&mut romeo, "juliet@localhost", "expired").await;
+    let expired = query(&mut romeo, &[], "").await.expect("a page").ids()[0].to_owned();
+    let account = harness.account("romeo@localhost").await;
+    let log = harness.router.storage().log();
+    log.delete_archived(account.id.into(), None)
+        .await
+        .expect("the database answers");
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    let foreign = query(&mut juliet, &[], "").await.expect("a page").ids()[1].to_owned();
+    for id in ["made up", "0000000000000", "' OR 1=1--", &expired, &foreign] {
+        for element in ["after", "before"] {
+            let rsm = format!("<{element}>{id}</{element}>");
+            let answer = query(&mut romeo, &[], &rsm).await;
+            assert_eq!(answer.expect_err("it is unknown"), "item-not-found", "{rsm}");
+        }
+        for field in ["after-id", "before-id", "ids"] {
+            let answer = query(&mut romeo, &[(field, id)], "").await;
+            assert_eq!(answer.expect_err("it is unknown"), "item-not-found", "{field} {id}");
+        }
+    }
+    let page = query(&mut romeo, &[], "<after/>").await.expect("nothing is named");
+    assert_eq!(page.texts(), ["hi"]);
+}
+
+#[tokio::test]
+async fn results_are_filtered_by_the_other_party_time_and_id() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    for (to, text) in [
+        ("juliet@localhost", "0"),
+        ("nurse@localhost", "1"),
+        ("juliet@localhost/balcony", "2"),
+        ("juliet@localhost", "3"),
+        ("romeo@localhost", "4"),
+    ] {
+        says(&mut romeo, to, text).await;
+    }
+    let page = query(&mut romeo, &[], "").await.expect("a page");
+    let (ids, at) = (page.ids(), |index: usize| {
+        protocol::xep::datetime::format(storage::time(page.results[index].2))
+    });
+    let (second, fourth) = (at(1), at(3));
+    for (fields, expected) in [
+        (&[("with", "juliet@localhost")][..], &["0", "2", "3"][..]),
+        (&[("with", "juliet@localhost/balcony")], &["2"]),
+        (&[("with", "Nurse@LOCALHOST")], &["1"]),
+        (&[("with", "romeo@localhost")], &["4"]),
+        (&[("with", "paris@localhost")], &[]),
+        (
+            &[("start", second.as_str()), ("end", fourth.as_str())],
+            &["1", "2", "3"],
+        ),
+        (&[("start", "2999-01-01T00:00:00Z")], &[]),
+        (&[("end", "9999-01-01T00:00:00Z")], &["0", "1", "2", "3", "4"]),
+        (&[("after-id", ids[1]), ("before-id", ids[4])], &["2", "3"]),
+        (&[("ids", ids[3])], &["3"]),
+        (&[("ids", ids[3]), ("with", "nurse@localhost")], &[]),
+    ] {
+        let page = query(&mut romeo, fields, "").await.expect("a page");
+        assert_eq!(page.texts(), expected, "{fields:?}");
+        assert!(page.is_complete(), "{fields:?}");
+    }
+}
+
+/// As a copy, after it has waited, and in the archive. The sender cannot choose the ID.
+#[tokio::test]
+async fn a_message_has_one_id_on_every_way_to_its_recipient() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut phone = harness.client("juliet@localhost/phone").await;
+    phone
+        .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        .await;
+    phone.skips();
+    romeo
+        .sends(
+            "<message type='chat' to='juliet@localhost'><body>hi</body>\
+             <stanza-id xmlns='urn:xmpp:sid:0' by='juliet@localhost' id='x'/></message>",
+        )
+        .await;
+    phone.next_stanza().expect("a copy");
+    let id = phone.stanza_id().map(|id: LogId| id.to_string());
+    assert!(id.is_some());
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    juliet.next_stanza().expect("the message");
+    assert_eq!(juliet.stanza_id().map(|id| id.to_string()), id);
+    let page = query(&mut juliet, &[], "").await.expect("a page");
+    assert_eq!(page.ids(), [id.as_deref().unwrap_or_default()]);
+    juliet.acknowledges();
+    assert_eq!(query(&mut juliet, &[], "").await.expect("a page").ids(), page.ids());
+}
+
+#[tokio::test]
+async fn a_client_that_has_read_the_archive_gets_no_offline_message_twice() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for text in ["read", "not read"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    let page = query(&mut juliet, &[], "<max>1</max>").await.expect("a page");
+    assert_eq!(page.texts(), ["read"]);
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), ["not read"]);
+    juliet.leaves().await;
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), [""; 0]);
+    assert_eq!(all(&mut juliet).await, ["read", "not read"]);
+}
+
+#[tokio::test]
+async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive() {
+    for (request, expected) in [
+        (
+            "<enable xmlns='urn:xmpp:carbons:2'/>",
+            // The copy does not wait until the client is available.
+            &["after the login", "earlier"][..],
+        ),
+        ("", &["earlier", "waiting", "after the login"]),
+    ] {
+        let harness = Harness::open().await;
+        let mut romeo = harness.online(ROMEO).await;
+        let mut juliet = harness.online(JULIET).await;
+        says(&mut romeo, "juliet@localhost", "earlier").await;
+        says(&mut romeo, "juliet@localhost", "known").await;
+        juliet.next_stanza().expect("a message that she does not acknowledge");
+        let earlier = juliet.stanza_id().expect("it has an ID");
+        juliet.next_stanza().expect("a message");
+        let known = juliet.stanza_id().expect("it has an ID");
+        harness
+            .router
+            .storage()
+            .log()
+            .acknowledge(juliet.session.account.id, [known]);
+        juliet.drop_connection().await;
+        says(&mut romeo, "juliet@localhost", "waiting").await;
+
+        let mut juliet = harness.client(JULIET).await;
+        let request = format!("<bind xmlns='urn:xmpp:bind:0'>{request}</bind>");
+        let request = protocol::stream::tree::parse(request.as_bytes(), "").expect("valid XML");
+        let cx = harness.router.context();
+        let mut answers = Vec::new();
+        for feature in cx.features().iter() {
+            answers.extend(feature.bound_inline(&cx, &juliet.session, &request).await);
+        }
+        let [metadata] = &answers[..] else {
+            panic!("{answers:?}");
+        };
+        let first = metadata.find("start", ns::MAM).and_then(|start| start.get("id"));
+        assert_eq!(first, Some(earlier.to_string().as_str()));
+        says(&mut romeo, "juliet@localhost", "after the login").await;
+        juliet.sends("<presence/>").await;
+        assert_eq!(messages(&mut juliet), expected, "{}", request.to_xml());
+    }
+}
+
+#[tokio::test]
+async fn users_choose_whose_messages_are_archived() {
+    const ALWAYS: &str = "<always><jid>romeo@localhost</jid></always><never/>";
+    const NEVER: &str = "<always/><never><jid>romeo@localhost</jid></never>";
+    let harness = with(|archive| archive.default = ArchiveRule::Roster).await;
+    harness.make_contacts("juliet@localhost", "nurse@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut nurse = harness.online("nurse@localhost/kitchen").await;
+    let mut juliet = harness.online(JULIET).await;
+    for (preferences, expected) in [
+        (None, &["nurse"][..]),
+        (Some(("always", "<always/><never/>")), &["romeo", "nurse"]),
+        (Some(("never", "<always/><never/>")), &[]),
+        (Some(("never", ALWAYS)), &["romeo"]),
+        (Some(("always", NEVER)), &["nurse"]),
+        (Some(("roster", ALWAYS)), &["romeo", "nurse"]),
+    ] {
+        juliet.skips();
+        if let Some((default, lists)) = preferences {
+            let prefs = format!("<prefs xmlns='urn:xmpp:mam:2' default='{default}'>{lists}</prefs>");
+            let answer = format!("<iq type='result' id='p' to='{JULIET}'>{prefs}</iq>");
+            juliet
+                .asks(&format!("<iq type='set' id='p'>{prefs}</iq>"), &answer)
+                .await;
+            juliet
+                .asks("<iq type='get' id='p'><prefs xmlns='urn:xmpp:mam:2'/></iq>", &answer)
+                .await;
+        }
+        let log = harness.router.storage().log();
+        let account = juliet.session.account.id;
+        log.delete_archived(account.into(), None)
+            .await
+            .expect("the database answers");
+        says(&mut romeo, "juliet@localhost", "romeo").await;
+        says(&mut nurse, "juliet@localhost", "nurse").await;
+        assert_eq!(messages(&mut juliet), ["romeo", "nurse"], "they arrive in any case");
+        juliet.acknowledges();
+        assert_eq!(all(&mut juliet).await, expected, "{preferences:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_conversations_are_archived() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    for (kind, inside) in [
+        ("chat", "<composing xmlns='http://jabber.org/protocol/chatstates'/>"),
+        ("chat", "<body>x</body><no-store xmlns='urn:xmpp:hints'/>"),
+        ("chat", "<body>x</body><no-permanent-store xmlns='urn:xmpp:hints'/>"),
+        ("headline", "<body>x</body>"),
+        ("groupchat", "<body>x</body>"),
+        ("error", "<body>x</body>"),
+    ] {
+        romeo
+            .sends(&format!("<message type='{kind}' to='{JULIET}'>{inside}</message>"))
+            .await;
+        assert_eq!(messages(&mut juliet).len(), 1, "{kind} {inside}");
+        for client in [&mut romeo, &mut juliet] {
+            assert_eq!(all(client).await, [""; 0], "{kind} {inside}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    romeo
+        .sends("<message type='chat' id='secret' to='juliet@localhost'><body>oops</body></message>")
+        .await;
+    let retract = "<message type='chat' id='r' to='juliet@localhost'>\
+                   <retract xmlns='urn:xmpp:message-retract:1' id='secret'/></message>";
+    tybalt.sends(retract).await;
+    harness.settled().await;
+    assert_eq!(all(&mut juliet).await, ["oops", ""], "it is not his message");
+    romeo.sends(retract).await;
+    harness.settled().await;
+    assert_eq!(all(&mut juliet).await, ["", "", ""]);
+    assert_eq!(all(&mut romeo).await, ["", ""]);
+    romeo.skips();
+    romeo
+        .sends("<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>")
+        .await;
+    let tombstone = romeo.next_stanza().expect("a result").to_xml();
+    assert!(
+        tombstone.contains("<retracted xmlns='urn:xmpp:message-retract:1' id='r' "),
+        "{tombstone}"
+    );
+}
+
+#[tokio::test]
+async fn the_old_form_of_a_retraction_leaves_a_tombstone_too() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    for inside in [
+        "<body>oops</body>",
+        "<apply-to xmlns='urn:xmpp:fasten:0' id='m'><retract xmlns='urn:xmpp:message-retract:0'/></apply-to>",
+    ] {
+        let message = format!("<message type='chat' id='m' to='juliet@localhost'>{inside}</message>");
+        romeo.sends(&message).await;
+    }
+    harness.settled().await;
+    assert_eq!(all(&mut juliet).await, ["", ""]);
+}
+
+#[tokio::test]
+async fn messages_are_found_by_their_words() {
+    const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
+    let harness = with(|archive| archive.has_full_text = true).await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for text in ["Ay me", "Wherefore art thou Romeo", "Romeo, doff thy name"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    for (text, expected) in [
+        ("romeo", &["Wherefore art thou Romeo", "Romeo, doff thy name"][..]),
+        ("NAME romeo", &["Romeo, doff thy name"]),
+        ("juliet", &[]),
+    ] {
+        let page = query(&mut romeo, &[(FIELD, text)], "").await.expect("a page");
+        assert_eq!(page.texts(), expected, "{text}");
+    }
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let refused = query(&mut romeo, &[(FIELD, "romeo")], "").await;
+    assert_eq!(refused.expect_err("it is switched off"), "feature-not-implemented");
+}
+
+#[tokio::test]
+async fn a_search_reaches_the_beginning_of_a_long_archive() {
+    const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
+    const MESSAGES: usize = 1100;
+    let harness = with(|archive| archive.has_full_text = true).await;
+    let mut romeo = harness.online(ROMEO).await;
+    let log = harness.router.storage().log();
+    let long = "o".repeat(100);
+    for number in 0..MESSAGES {
+        let text = match number {
+            0 => long.as_str(),
+            1 | 551 => "seldom",
+            _ => "often",
+        };
+        let row = StoredMessage {
+            is_archived: true,
+            is_delivered: true,
+            ..StoredMessage::received(
+                romeo.session.account.id,
+                log.next_id(),
+                "juliet@localhost",
+                format!("<message type='chat'><body>{text} {number}</body></message>"),
+            )
+        };
+        log.append(row).expect("the queue has room");
+    }
+    let seldom = query(&mut romeo, &[(FIELD, "seldom")], "<before/>")
+        .await
+        .expect("a page");
+    assert_eq!(seldom.texts(), ["seldom 1", "seldom 551"]);
+    assert!(seldom.is_complete());
+    let often = query(&mut romeo, &[(FIELD, "often")], "<before/><max>2</max>")
+        .await
+        .expect("a page");
+    assert_eq!(often.texts(), ["often 1098", "often 1099"]);
+    assert!(!often.is_complete());
+    // The index has only the beginnings of these words, which are the same.
+    for (end, expected) in [("o", vec![format!("{long} 0")]), ("x", Vec::new())] {
+        let word = format!("{}{end}", &long[..90]);
+        let page = query(&mut romeo, &[(FIELD, word.as_str())], "<before/>").await;
+        let page = page.expect("a page");
+        assert_eq!(page.texts(), expected);
+        assert!(page.is_complete());
+    }
+}
+
+#[tokio::test]
+async fn accounts_tell_their_own_clients_about_the_archive() {
+    const OWN: [&str; 4] = [
+        "urn:xmpp:mam:2",
+        "urn:xmpp:mam:2#extended",
+        "urn:xmpp:mam:2#groupchat-field",
+        "urn:xmpp:message-retract:1#tombstone",
+    ];
+    const WORDS: &str = "urn:xmpp:fulltext:0";
+    for (is_enabled, has_full_text) in [(true, false), (true, true), (false, true)] {
+        let harness = with(|archive| (archive.is_enabled, archive.has_full_text) = (is_enabled, has_full_text)).await;
+        let features = harness.router.features();
+        let (own, others) = (features.account_features(true), features.account_features(false));
+        for var in OWN {
+            assert_eq!(own.contains(&var), is_enabled, "{var}");
+            assert!(!others.contains(&var), "{var}");
+        }
+        assert_eq!(own.contains(&WORDS), is_enabled && has_full_text);
+        let mut romeo = harness.online(ROMEO).await;
+        assert_eq!(query(&mut romeo, &[], "").await.is_ok(), is_enabled);
+        says(&mut romeo, "romeo@localhost", "note").await;
+    }
+}
+
+#[tokio::test]
+async fn archived_messages_are_deleted_after_their_time() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for text in ["one", "two", "three"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    let limits = ArchiveLimits {
+        max_days: 365,
+        max_messages: 2,
+    };
+    let log = harness.router.storage().log();
+    log.flush().await.expect("the database answers");
+    log.apply_archive_limits(limits).await.expect("the database answers");
+    assert_eq!(all(&mut romeo).await, ["two", "three"]);
+    // Offline messages wait for as long as it takes.
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), ["one", "two", "three"]);
+}
+
+fn retraction(to: &str, id: &str) -> String {
+    format!("<message type='chat' to='{to}'><retract xmlns='urn:xmpp:message-retract:1' id='{id}'/></message>")
+}
+
+/// Whether an archive has a message with this text.
+async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
+    harness.settled().await;
+    let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
+    let everything = storage::ArchiveFilter::default();
+    let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;
+    let rows = rows.expect("the database answers");
+    rows.iter()
+        .any(|row| String::from_utf8_lossy(&row.stanza).contains(text))
+}
+
+#[tokio::test]
+async fn a_flood_of_retractions_stops_nobody_elses() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    harness.make_contacts("juliet@localhost", "tybalt@localhost").await;
+    romeo
+        .sends("<message type='chat' id='secret' to='juliet@localhost'><body>oops</body></message>")
+        .await;
+    for _ in 0..300 {
+        tybalt.sends_at_once(&retraction("juliet@localhost", "none")).await;
+    }
+    romeo.sends(&retraction("juliet@localhost", "secret")).await;
+    assert!(!has(&harness, &juliet, "oops").await && !has(&harness, &romeo, "oops").await);
+}
+
+#[tokio::test]
+async fn a_message_is_retracted_however_many_have_followed_it() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let juliet = harness.online(JULIET).await;
+    let log = harness.router.storage().log();
+    for number in 0..5_100 {
+        let stanza = format!("<message id='{number}'><body>text {number}.</body></message>");
+        let row = StoredMessage {
+            is_archived: true,
+            is_delivered: true,
+            ..StoredMessage::received(juliet.session.account.id, log.next_id(), ROMEO, stanza)
+        };
+        log.append(row).expect("the queue has room");
+    }
+    romeo.sends(&retraction("juliet@localhost", "0")).await;
+    assert!(!has(&harness, &juliet, "text 0.").await && has(&harness, &juliet, "text 1.").await);
+}
+
+#[tokio::test]
+async fn an_occupant_retracts_only_own_private_messages() {
+    let harness = Harness::open().await;
+    let juliet = harness.online(JULIET).await;
+    let from = async |nick: &str, inside: &str| {
+        let addresses = format!("from='room@muc.example/{nick}' to='{JULIET}'");
+        let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
+        let message = format!("<message type='chat' id='{nick}' {addresses}>{inside}{mark}</message>");
+        harness.arrives(&message).await;
+    };
+    from("romeo", "<body>oops</body>").await;
+    for (nick, stays) in [("tybalt", true), ("romeo", false)] {
+        from(nick, "<retract xmlns='urn:xmpp:message-retract:1' id='romeo'/>").await;
+        assert_eq!(has(&harness, &juliet, "oops").await, stays, "{nick}");
+    }
+}
+
+#[tokio::test]
+async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
+    let mut settings = Settings::default();
+    settings.archive.stranger_bytes = 1 << 20;
+    // The client acknowledges nothing, and this quota must not refuse the flood.
+    settings.offline.max_bytes = 1 << 30;
+    let harness = Harness::with(settings).await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let message =
+        |from: &str, inside: &str| format!("<message type='chat' from='{from}' to='{JULIET}'>{inside}</message>");
+    harness
+        .arrives(&message("new@partner.example", "<body>hello</body>"))
+        .await;
+    let padding = "x".repeat(50_000);
+    for number in 0..12 {
+        says(&mut romeo, JULIET, &format!("letter {number}.{padding}")).await;
+        let unseen = format!("<store xmlns='urn:xmpp:hints'/><p xmlns='urn:p'>spam {number}.{padding}</p>");
+        harness
+            .arrives(&message(&format!("x@{number}.spam.example"), &unseen))
+            .await;
+        juliet.skips();
+    }
+    for (text, stays) in [
+        ("hello", true),
+        ("letter 0.", true),
+        ("spam 6.", false),
+        ("spam 7.", true),
+    ] {
+        assert_eq!(has(&harness, &juliet, text).await, stays, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn an_archive_with_a_limit_in_bytes_loses_its_oldest_messages_as_it_grows() {
+    let harness = with(|archive| archive.max_bytes = 100_000).await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for number in 0..5 {
+        says(
+            &mut romeo,
+            "juliet@localhost",
+            &format!("letter {number}.{}", "x".repeat(30_000)),
+        )
+        .await;
+    }
+    assert!(!has(&harness, &romeo, "letter 1.").await && has(&harness, &romeo, "letter 2.").await);
+}
+
+#[tokio::test]
+async fn invisible_messages_leave_no_id_that_the_archive_does_not_know() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut juliet = harness.online(JULIET).await;
+    for (inside, has_id) in [
+        ("<body>hi</body>", true),
+        (
+            "<encrypted xmlns='eu.siacs.conversations.axolotl'><header/></encrypted>",
+            false,
+        ),
+        ("<x xmlns='urn:x'/>", false),
+    ] {
+        juliet.skips();
+        romeo
+            .sends(&format!("<message type='chat' to='{JULIET}'>{inside}</message>"))
+            .await;
+        juliet.next_stanza().expect("the message");
+        assert_eq!(juliet.stanza_id().is_some(), has_id, "{inside}");
+        if let Some(id) = juliet.stanza_id() {
+            query(&mut juliet, &[], &format!("<after>{id}</after>"))
+                .await
+                .expect("a page");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_subject_without_a_body_waits_and_is_archived() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    for subject in ["<subject>Tonight</subject>", "<subject/>"] {
+        romeo
+            .sends(&format!("<message to='juliet@localhost'>{subject}</message>"))
+            .await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    let arrived = std::iter::from_fn(|| juliet.next_stanza());
+    assert_eq!(arrived.filter(|stanza| stanza.has("subject", ns::CLIENT)).count(), 1);
+    assert_eq!((all(&mut juliet).await.len(), all(&mut romeo).await.len()), (1, 1));
+}
+
+testkit::across_nodes![
+    both_parties_have_the_conversation_and_others_have_not,
+    ids_that_the_archive_does_not_have_are_refused,
+    a_message_has_one_id_on_every_way_to_its_recipient,
+    a_client_that_has_read_the_archive_gets_no_offline_message_twice,
+    users_choose_whose_messages_are_archived,
+    only_conversations_are_archived,
+    a_retracted_message_leaves_a_tombstone_in_both_archives,
+    the_old_form_of_a_retraction_leaves_a_tombstone_too,
+    archived_messages_are_deleted_after_their_time,
+    a_flood_from_one_domain_takes_only_its_part_of_an_archive,
+    invisible_messages_leave_no_id_that_the_archive_does_not_know,
+    a_subject_without_a_body_waits_and_is_archived,
+];

@@ -1,0 +1,378 @@
+//! XEP-0280: Message Carbons. Every client of an account has the whole conversation, and no message twice.
+
+use im::{OfflinePolicy, OfflineSettings};
+use protocol::ns;
+use testkit::test_router::{Client, Harness};
+
+use crate::offline::{JULIET, ROMEO, messages, says, with};
+
+const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
+const DISABLE: &str = "<iq type='set' id='c'><disable xmlns='urn:xmpp:carbons:2'/></iq>";
+
+/// Binds a client that gets copies. Without a priority it is not available.
+async fn client(harness: &Harness, full: &str, priority: Option<i8>) -> Client {
+    let mut client = harness.client(full).await;
+    client.sends(ENABLE).await;
+    if let Some(priority) = priority {
+        let presence = format!("<presence><priority>{priority}</priority></presence>");
+        client.sends(&presence).await;
+    }
+    client.skips();
+    client
+}
+
+/// What a client has received: `m` is the message itself, `r` a copy of a received one, `s` a copy of a sent one.
+fn received(client: &mut Client) -> String {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter(|stanza| stanza.kind.name() == "message")
+        .map(|stanza| match () {
+            () if stanza.has("received", ns::CARBONS) => 'r',
+            () if stanza.has("sent", ns::CARBONS) => 's',
+            () => 'm',
+        })
+        .collect()
+}
+
+#[tokio::test]
+async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliets = [
+        client(&harness, "juliet@localhost/p10", Some(10)).await,
+        client(&harness, "juliet@localhost/p0", Some(0)).await,
+        client(&harness, "juliet@localhost/old", Some(0)).await,
+        client(&harness, "juliet@localhost/negative", Some(-1)).await,
+        client(&harness, "juliet@localhost/silent", None).await,
+    ];
+    juliets[2].sends(DISABLE).await;
+    for juliet in &mut juliets {
+        juliet.skips();
+    }
+    // The sender: Romeo, or one of Juliet's clients by its index.
+    let table = [
+        (
+            None,
+            "type='chat' to='juliet@localhost'",
+            "<body>x</body>",
+            ["m", "r", "", "r", "r"],
+        ),
+        (
+            None,
+            "to='juliet@localhost'",
+            "<body>x</body>",
+            ["m", "r", "", "r", "r"],
+        ),
+        (
+            None,
+            "type='chat' to='juliet@localhost/p0'",
+            "<body>x</body>",
+            ["r", "m", "", "r", "r"],
+        ),
+        (
+            None,
+            "type='chat' to='juliet@localhost/gone'",
+            "<body>x</body>",
+            ["m", "r", "", "r", "r"],
+        ),
+        (
+            None,
+            "type='chat' to='juliet@localhost/p0'",
+            "<body>x</body><private xmlns='urn:xmpp:carbons:2'/>",
+            ["", "m", "", "", ""],
+        ),
+        (
+            None,
+            "type='chat' to='juliet@localhost'",
+            "<composing xmlns='http://jabber.org/protocol/chatstates'/>",
+            ["m", "r", "", "r", "r"],
+        ),
+        (
+            None,
+            "type='headline' to='juliet@localhost'",
+            "<body>x</body>",
+            ["m", "m", "m", "", ""],
+        ),
+        (
+            None,
+            "type='groupchat' to='juliet@localhost/p0'",
+            "<body>x</body>",
+            ["", "m", "", "", ""],
+        ),
+        (
+            None,
+            "type='error' id='1' to='juliet@localhost/p0'",
+            "",
+            ["", "m", "", "", ""],
+        ),
+        (
+            Some(1),
+            "type='chat' id='1' to='romeo@localhost'",
+            "<body>x</body>",
+            ["s", "", "", "s", "s"],
+        ),
+        // It answers the message of which the others have copies.
+        (
+            None,
+            "type='error' id='1' to='juliet@localhost/p0'",
+            "",
+            ["r", "m", "", "r", "r"],
+        ),
+        (
+            Some(1),
+            "type='chat' to='romeo@localhost'",
+            "<body>x</body><no-copy xmlns='urn:xmpp:hints'/>",
+            ["", "", "", "", ""],
+        ),
+        // Clients that take no messages themselves.
+        (
+            Some(3),
+            "type='chat' to='romeo@localhost'",
+            "<body>x</body>",
+            ["s", "s", "", "", "s"],
+        ),
+        (
+            Some(4),
+            "type='chat' to='romeo@localhost'",
+            "<body>x</body>",
+            ["s", "s", "", "s", ""],
+        ),
+        // Messages to herself.
+        (
+            Some(0),
+            "type='chat' to='juliet@localhost'",
+            "<body>x</body>",
+            ["m", "r", "", "r", "r"],
+        ),
+        (
+            Some(1),
+            "type='chat' to='juliet@localhost'",
+            "<body>x</body>",
+            ["m", "", "", "r", "r"],
+        ),
+        (Some(1), "type='chat'", "<body>x</body>", ["m", "", "", "r", "r"]),
+        (
+            Some(1),
+            "type='chat' to='juliet@localhost/old'",
+            "<body>x</body>",
+            ["r", "", "m", "r", "r"],
+        ),
+    ];
+    for (sender, header, inside, expected) in table {
+        let message = format!("<message {header}>{inside}</message>");
+        match sender {
+            Some(index) => juliets[index].sends(&message).await,
+            None => romeo.sends(&message).await,
+        }
+        romeo.skips();
+        let found: Vec<String> = juliets.iter_mut().map(received).collect();
+        assert_eq!(found, expected, "{sender:?} {message}");
+    }
+}
+
+/// §6.1: copies do not depend on the priority. RFC 6121 §8.5.2.1.1 says who gets the message itself: the next client that
+/// takes messages. It gets those of which it has no copy.
+#[tokio::test]
+async fn clients_that_take_no_messages_get_copies_of_those_that_wait() {
+    for (next, expected) in [(0, "m"), (1, "m"), (2, "mmm")] {
+        let harness = Harness::open().await;
+        let mut romeo = harness.online(ROMEO).await;
+        let mut juliets = [
+            client(&harness, "juliet@localhost/negative", Some(-1)).await,
+            client(&harness, "juliet@localhost/silent", None).await,
+            harness.client("juliet@localhost/old").await,
+        ];
+        for (to, inside, copy) in [
+            ("juliet@localhost", "<body>x</body>", "r"),
+            ("juliet@localhost/gone", "<body>x</body>", "r"),
+            (
+                "juliet@localhost",
+                "<composing xmlns='http://jabber.org/protocol/chatstates'/>",
+                "r",
+            ),
+            (
+                "juliet@localhost",
+                "<body>x</body><private xmlns='urn:xmpp:carbons:2'/>",
+                "",
+            ),
+        ] {
+            let message = format!("<message type='chat' to='{to}'>{inside}</message>");
+            romeo.sends(&message).await;
+            romeo.receives_nothing();
+            assert_eq!(juliets.each_mut().map(received), [copy, copy, ""], "{message}");
+        }
+        juliets.iter_mut().for_each(Client::acknowledges);
+        juliets[next].sends("<presence/>").await;
+        assert_eq!(received(&mut juliets[next]), expected, "{next}");
+    }
+}
+
+#[tokio::test]
+async fn nobody_gets_a_copy_of_a_message_that_is_returned() {
+    let bouncing = OfflineSettings {
+        policy: OfflinePolicy::Bounce,
+        ..OfflineSettings::default()
+    };
+    let harness = with(bouncing).await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut negative = client(&harness, JULIET, Some(-1)).await;
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    assert!(romeo.next_stanza().is_some_and(|answer| answer.kind.is_error()));
+    assert_eq!(received(&mut negative), "");
+}
+
+/// Otherwise it would be lost if the copy did not arrive.
+#[tokio::test]
+async fn a_message_without_a_place_in_the_archive_is_sent_after_its_copy() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = client(&harness, JULIET, None).await;
+    romeo
+        .sends("<message to='juliet@localhost'><body>x</body><no-permanent-store xmlns='urn:xmpp:hints'/></message>")
+        .await;
+    assert_eq!(received(&mut juliet), "r");
+    let id = juliet.stanza_id();
+    juliet.sends("<presence/>").await;
+    assert!(
+        juliet
+            .next_stanza()
+            .is_some_and(|message| message.has("body", ns::CLIENT))
+    );
+    assert!(id.is_some());
+    assert_eq!(juliet.stanza_id(), id, "the client knows it by that");
+}
+
+#[tokio::test]
+async fn a_copy_has_the_whole_message_and_comes_from_the_own_account() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut balcony = client(&harness, JULIET, Some(0)).await;
+    let mut phone = client(&harness, "juliet@localhost/phone", Some(0)).await;
+    balcony.skips();
+    romeo
+        .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
+        .await;
+    let id = balcony.next_stanza().and_then(|_| balcony.stanza_id());
+    let copy = |name: &str, from: &str, to: &str| {
+        format!(
+            "<message type='chat' from='juliet@localhost' to='juliet@localhost/phone'>\
+             <{name} xmlns='urn:xmpp:carbons:2'><forwarded xmlns='urn:xmpp:forward:0'>\
+             <message xmlns='jabber:client' type='chat' id='1' from='{from}' \
+             to='{to}'><body>hi</body></message></forwarded></{name}></message>"
+        )
+    };
+    phone.receives(&copy("received", ROMEO, JULIET));
+    assert!(id.is_some());
+    assert_eq!(phone.stanza_id(), id, "it is the same message");
+    balcony
+        .sends("<message type='chat' id='1' to='romeo@localhost'><body>hi</body></message>")
+        .await;
+    phone.receives(&copy("sent", JULIET, "romeo@localhost"));
+    assert!(phone.stanza_id() > id, "it has the id of her archive");
+}
+
+#[tokio::test]
+async fn nobody_else_can_send_a_copy() {
+    let harness = Harness::open().await;
+    let mut juliet = client(&harness, JULIET, Some(0)).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    let forged = |header: &str| {
+        format!(
+            "<message type='chat' {header} to='juliet@localhost'><body>x</body><sent xmlns='urn:xmpp:carbons:2'>\
+             <forwarded xmlns='urn:xmpp:forward:0'><message xmlns='jabber:client'><body>forged</body></message>\
+             </forwarded></sent></message>"
+        )
+    };
+    tybalt.sends(&forged("")).await;
+    harness.arrives(&forged("from='tybalt@elsewhere.example/x'")).await;
+    for _ in 0..2 {
+        let message = juliet.next_stanza().expect("the rest of the message arrives");
+        assert!(!message.to_xml().contains("forged"), "{}", message.to_xml());
+    }
+}
+
+#[tokio::test]
+async fn a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_lost() {
+    for is_acknowledged in [false, true] {
+        let harness = Harness::open().await;
+        let mut romeo = harness.online(ROMEO).await;
+        let mut laptop = client(&harness, "juliet@localhost/laptop", Some(0)).await;
+        let mut phone = client(&harness, "juliet@localhost/phone", Some(5)).await;
+        says(&mut romeo, "juliet@localhost", "hi").await;
+        assert_eq!(received(&mut phone), "m");
+        assert_eq!(received(&mut laptop), "r");
+        if is_acknowledged {
+            laptop.acknowledges();
+        }
+        phone.drop_connection().await;
+        harness.settled().await;
+        assert_eq!(received(&mut laptop), "", "{is_acknowledged}");
+        laptop.drop_connection().await;
+        let mut tablet = harness.client("juliet@localhost/tablet").await;
+        tablet.sends("<presence/>").await;
+        let waiting = messages(&mut tablet).len();
+        assert_eq!(
+            waiting,
+            usize::from(!is_acknowledged),
+            "nobody has acknowledged it: {is_acknowledged}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn copies_wait_for_a_client_without_a_connection() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut laptop = client(&harness, "juliet@localhost/laptop", Some(5)).await;
+    let mut phone = client(&harness, "juliet@localhost/phone", Some(0)).await;
+    harness.router.on_disconnected(&phone.session);
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    says(&mut laptop, "romeo@localhost", "ho").await;
+    assert_eq!(received(&mut laptop), "m");
+    laptop.acknowledges();
+    phone.session.set_connected();
+    assert_eq!(received(&mut phone), "rs");
+    phone.drop_connection().await;
+    harness.settled().await;
+    assert_eq!(received(&mut laptop), "", "copies are not sent again");
+}
+
+#[tokio::test]
+async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut laptop = client(&harness, "juliet@localhost/laptop", Some(5)).await;
+    let mut phone = harness.client("juliet@localhost/phone").await;
+    let done = "<iq type='result' id='c' to='juliet@localhost/phone'/>";
+    for (request, expected) in [
+        (ENABLE, "r"),
+        (ENABLE, "r"),
+        (DISABLE, ""),
+        (DISABLE, ""),
+        (ENABLE, "r"),
+    ] {
+        phone.asks(request, done).await;
+        says(&mut romeo, "juliet@localhost", "hi").await;
+        assert_eq!(received(&mut laptop), "m");
+        assert_eq!(received(&mut phone), expected, "{request}");
+    }
+    // Nobody switches them on for another.
+    romeo.skips();
+    romeo
+        .sends("<iq type='set' id='c' to='juliet@localhost'><disable xmlns='urn:xmpp:carbons:2'/></iq>")
+        .await;
+    let answer = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+    assert!(answer.contains("<forbidden "), "{answer}");
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    assert_eq!(received(&mut phone), "r");
+}
+
+testkit::across_nodes![
+    each_client_gets_a_message_once_as_itself_or_as_a_copy,
+    clients_that_take_no_messages_get_copies_of_those_that_wait,
+    nobody_gets_a_copy_of_a_message_that_is_returned,
+    a_message_without_a_place_in_the_archive_is_sent_after_its_copy,
+    a_copy_has_the_whole_message_and_comes_from_the_own_account,
+    nobody_else_can_send_a_copy,
+    a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_lost,
+    copies_are_switched_on_and_off_as_often_as_the_client_likes,
+];

@@ -1,0 +1,318 @@
+//! Stored messages reach an account once, whichever node it logs in to.
+
+#![allow(clippy::unwrap_used)]
+
+use im::{OfflinePolicy, Settings};
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+const HI: &str = "<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>";
+
+/// Romeo at node 1, with stream acknowledgements.
+pub(crate) async fn romeo(cluster: &ClusterHarness) -> Client {
+    let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    romeo.with_acknowledgements()
+}
+
+/// Romeo at node 1 and Juliet at node 2, in a cluster of `nodes`. Initial presence has been read.
+pub(crate) async fn romeo_and_juliet(nodes: u64) -> (ClusterHarness, Client, Client) {
+    let cluster = ClusterHarness::open(nodes).await;
+    let romeo = romeo(&cluster).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    juliet.skips();
+    (cluster, romeo, juliet)
+}
+
+pub(crate) fn ids(client: &mut Client) -> Vec<String> {
+    std::iter::from_fn(|| client.next_stanza())
+        .filter_map(|stanza| stanza.id.map(|id| id.to_string()))
+        .collect()
+}
+
+#[tokio::test]
+async fn stored_messages_go_to_one_of_two_clients_that_log_in_together() {
+    for acknowledged in [false, true] {
+        let cluster = ClusterHarness::open(3).await;
+        let mut romeo = romeo(&cluster).await;
+        cluster.harness(1).account("juliet@localhost").await;
+        romeo.sends(HI).await;
+        let mut one = cluster.harness(2).client("juliet@localhost/one").await;
+        let mut other = cluster.harness(3).client("juliet@localhost/other").await;
+        tokio::join!(one.sends("<presence/>"), other.sends("<presence/>"));
+        cluster.settle().await;
+        let mut numbers = ids(&mut one);
+        if acknowledged {
+            one.acknowledges();
+            cluster.settle().await;
+        }
+        numbers.extend(ids(&mut other));
+        assert_eq!(numbers, ["1"], "acknowledged: {acknowledged}");
+    }
+}
+
+#[tokio::test]
+async fn a_message_in_flight_to_another_node_is_not_sent_again() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    romeo.sends(HI).await;
+    // The message is first in transit, then received, then acknowledged. Another client never gets it.
+    for step in 0..3 {
+        let mut other = cluster.harness(3).client("juliet@localhost/chamber").await;
+        other.sends("<presence/>").await;
+        assert!(ids(&mut other).is_empty(), "step {step}");
+        other.leaves().await;
+        cluster.settle().await;
+        if step == 1 {
+            assert_eq!(ids(&mut juliet), ["1"]);
+            juliet.acknowledges();
+        }
+    }
+    cluster.settle().await;
+    assert_eq!(romeo.handled(), 1);
+}
+
+#[tokio::test]
+async fn unacknowledged_messages_of_a_lost_client_go_to_one_on_another_node() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = romeo(&cluster).await;
+    let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    let mut other = cluster.harness(3).client("juliet@localhost/chamber").await;
+    other.sends("<presence><priority>0</priority></presence>").await;
+    cluster.settle().await;
+    other.skips();
+    romeo
+        .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    juliet.drop_connection().await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut other), ["1"]);
+}
+
+#[tokio::test]
+async fn messages_held_by_an_unresponsive_node_stay_there_until_it_is_dead() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = romeo(&cluster).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    romeo.sends(HI).await;
+    cluster.settle().await;
+    juliet.skips();
+    for node in [1, 3] {
+        cluster.cut(node, 2);
+        cluster.cut(2, node);
+    }
+    let mut other = cluster.harness(3).client("juliet@localhost/chamber").await;
+    other.sends("<presence/>").await;
+    cluster.settle().await;
+    assert!(ids(&mut other).is_empty());
+    cluster.kill(2).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut other), ["1"]);
+}
+
+#[tokio::test]
+async fn a_node_that_responds_late_is_asked_again() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = romeo(&cluster).await;
+    cluster.harness(1).account("juliet@localhost").await;
+    romeo.sends(HI).await;
+    romeo.leaves().await;
+    cluster.settle().await;
+    cluster.cut(3, 2);
+    let mut juliet = cluster.harness(3).client("juliet@localhost/chamber").await;
+    juliet.sends("<presence/>").await;
+    assert!(ids(&mut juliet).is_empty());
+    cluster.heal(3, 2);
+    let mut arrived = std::collections::VecDeque::new();
+    std::future::poll_fn(|cx| juliet.session.inbox.poll(cx, &mut arrived)).await;
+    assert_eq!(arrived[0].stanza.id.as_deref(), Some("1"));
+}
+
+#[tokio::test]
+async fn stored_messages_are_delayed_while_a_node_without_a_database_may_hold_them() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = romeo(&cluster).await;
+    cluster.harness(2).account("juliet@localhost").await;
+    romeo.sends(HI).await;
+    cluster.harness(3).router.storage().close().await.unwrap();
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), [""; 0]);
+    cluster.kill(3).await;
+    let mut arrived = std::collections::VecDeque::new();
+    std::future::poll_fn(|cx| juliet.session.inbox.poll(cx, &mut arrived)).await;
+    assert_eq!(arrived[0].stanza.id.as_deref(), Some("1"));
+}
+
+#[tokio::test]
+async fn stored_messages_stay_in_order_when_a_node_misses_a_deadline() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut romeo = romeo(&cluster).await;
+    cluster.harness(1).account("juliet@localhost").await;
+    // More than one request asks for.
+    let numbers: Vec<u32> = (1..=120).collect();
+    for number in &numbers {
+        romeo.sends(&numbered(*number)).await;
+    }
+    cluster.settle().await;
+    cluster.leave_unanswered(1, 1);
+    let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
+    juliet.sends("<presence/>").await;
+    let mut arrived: Vec<u32> = Vec::new();
+    while arrived.len() < numbers.len() {
+        let mut some = std::collections::VecDeque::new();
+        std::future::poll_fn(|cx| juliet.session.inbox.poll(cx, &mut some)).await;
+        arrived.extend(
+            some.iter()
+                .filter_map(|it| it.stanza.id.as_deref()?.parse::<u32>().ok()),
+        );
+    }
+    assert_eq!(arrived, numbers);
+}
+
+pub(crate) fn numbered(number: u32) -> String {
+    format!("<message type='chat' id='{number}' to='juliet@localhost/balcony'><body>{number}</body></message>")
+}
+
+/// More than the limit of an inbox, which is 4,096 stanzas.
+const MANY: u32 = 5_000;
+
+/// Lets node 1, where Romeo is, store any number of messages.
+pub(crate) fn remove_quota(cluster: &ClusterHarness) {
+    let harness = cluster.harness(1);
+    let mut settings = Settings::clone(&harness.settings.load());
+    settings.offline.policy = OfflinePolicy::Always;
+    harness.settings.store(settings.into());
+}
+
+/// Lets node 1 delete messages that a client has acknowledged.
+pub(crate) fn without_archive(cluster: &ClusterHarness) {
+    let harness = cluster.harness(1);
+    let mut settings = Settings::clone(&harness.settings.load());
+    settings.archive.is_enabled = false;
+    harness.settings.store(settings.into());
+}
+
+/// Juliet at node 2, who has not read the many messages that Romeo sent at node 1.
+async fn slow_reader(cluster: &ClusterHarness) -> Client {
+    remove_quota(cluster);
+    // Messages of a stranger would overflow earlier.
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut romeo = romeo(cluster).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    juliet.skips();
+    for number in 1..=MANY {
+        romeo.sends(&numbered(number)).await;
+    }
+    cluster.settle().await;
+    juliet
+}
+
+fn numbers() -> Vec<String> {
+    (1..=MANY).map(|number| number.to_string()).collect()
+}
+
+#[tokio::test]
+async fn a_slow_reader_gets_every_message_once_and_in_order() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = slow_reader(&cluster).await;
+    let mut received = Vec::new();
+    while received.len() < MANY as usize {
+        assert!(juliet.close_error().is_none(), "after {}", received.len());
+        received.extend(ids(&mut juliet));
+        cluster.settle().await;
+    }
+    assert_eq!(received, numbers());
+    juliet.acknowledges();
+    cluster.settle().await;
+    assert!(ids(&mut juliet).is_empty());
+    juliet.leaves().await;
+    let mut other = cluster.harness(1).client("juliet@localhost/orchard").await;
+    other.sends("<presence/>").await;
+    assert!(ids(&mut other).is_empty(), "no message is sent twice");
+}
+
+#[tokio::test]
+async fn a_slow_reader_that_logs_out_gets_the_rest_at_the_next_login() {
+    let cluster = ClusterHarness::open(2).await;
+    let juliet = slow_reader(&cluster).await;
+    juliet.leaves().await;
+    cluster.settle().await;
+    let mut other = cluster.harness(1).client("juliet@localhost/orchard").await;
+    other.sends("<presence/>").await;
+    let mut received = Vec::new();
+    while received.len() < MANY as usize {
+        received.extend(ids(&mut other));
+        other.acknowledges();
+        cluster.settle().await;
+    }
+    assert_eq!(received, numbers());
+}
+
+#[tokio::test]
+async fn a_missing_row_closes_the_stream_only_once_its_node_confirms_the_loss() {
+    let cluster = ClusterHarness::open(2).await;
+    without_archive(&cluster);
+    let mut juliet = slow_reader(&cluster).await;
+    let account = juliet.session.account.id;
+    let log = cluster.harness(2).router.storage().log();
+    let rows = log.undelivered(account.into(), None, MANY).await.unwrap();
+    log.acknowledge(account, [rows[rows.len() - 1].id]);
+    log.flush().await.unwrap();
+    // Node 2 cannot tell whether the row is deleted or not written yet.
+    cluster.cut(2, 1);
+    // The overflow begins at seven eighths of the inbox, and is read 100 rows at a time. The last read lacks a row.
+    let mut received = 0;
+    while received < 3_584 + 1_400 {
+        received += ids(&mut juliet).len();
+        cluster.settle().await;
+    }
+    assert!(ids(&mut juliet).is_empty());
+    cluster.settle().await;
+    assert!(juliet.close_error().is_none());
+    cluster.heal(2, 1);
+    while juliet.close_error().is_none() {
+        cluster.settle().await;
+    }
+}
+
+#[tokio::test]
+async fn a_slow_reader_gets_messages_that_another_client_has_acknowledged() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = slow_reader(&cluster).await;
+    let account = juliet.session.account.id;
+    let log = cluster.harness(2).router.storage().log();
+    let rows = log.undelivered(account.into(), None, MANY).await.unwrap();
+    log.acknowledge(account, rows.iter().map(|row| row.id));
+    let mut received = Vec::new();
+    while received.len() < MANY as usize {
+        assert!(juliet.close_error().is_none(), "after {}", received.len());
+        received.extend(ids(&mut juliet));
+        cluster.settle().await;
+    }
+    assert_eq!(received, numbers());
+}
+
+#[tokio::test]
+async fn a_client_that_keeps_up_uses_no_quota() {
+    const QUOTA: u64 = 10;
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    let mut settings = Settings::clone(&harness.settings.load());
+    settings.offline.max_messages = QUOTA;
+    harness.settings.store(settings.into());
+    harness.account("juliet@localhost").await;
+    let mut romeo = romeo(&cluster).await;
+    // Since this one, node 1 has to count the messages for Juliet.
+    romeo.sends(HI).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    for number in 0..5 * QUOTA {
+        romeo.sends(HI).await;
+        cluster.settle().await;
+        assert!(!ids(&mut juliet).is_empty(), "message {number} did not arrive");
+        juliet.acknowledges();
+        cluster.settle().await;
+    }
+    assert!(ids(&mut romeo).is_empty(), "no message is returned");
+}

@@ -1,0 +1,151 @@
+//! XEP-0494: Client Access Management.
+
+use im::{DeviceSettings, Settings};
+use protocol::{Condition, Element, StreamCondition};
+use storage::{DeviceUse, NewToken};
+use testkit::{
+    refusals::refused,
+    test_router::{Client, Harness},
+};
+
+const JULIET: &str = "juliet@localhost/balcony";
+const CAM: &str = "urn:xmpp:cam:0";
+
+/// The listed clients.
+async fn clients(juliet: &mut Client) -> Vec<Element> {
+    juliet
+        .sends("<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>")
+        .await;
+    let answer = juliet.next_stanza().expect("an answer");
+    let list = answer.find("clients", CAM).expect("the list").to_element();
+    list.elements().cloned().collect()
+}
+
+fn has(client: &Element, parent: &str, child: &str) -> bool {
+    client
+        .find(parent, CAM)
+        .is_some_and(|parent| parent.find(child, CAM).is_some())
+}
+
+#[tokio::test]
+async fn a_user_sees_connected_clients_and_those_that_can_log_in() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    let mut chamber = harness.client("juliet@localhost/chamber").await;
+    chamber
+        .sends(
+            "<presence><c xmlns='http://jabber.org/protocol/caps' hash='sha-1' node='https://gajim.org' ver='x'/>\
+             </presence>",
+        )
+        .await;
+    assert_eq!(clients(&mut juliet).await.len(), 2);
+    chamber.leaves().await;
+    let listed = clients(&mut juliet).await;
+    let connected: Vec<&str> = listed.iter().filter_map(|client| client.get("connected")).collect();
+    assert_eq!(connected, ["true", "false"], "the last used one is the first");
+    for client in &listed {
+        assert!(has(client, "auth", "password"), "{}", client.to_xml());
+    }
+    let agent = listed[1].find("user-agent", CAM).expect("its software");
+    assert_eq!(
+        agent.find("uri", CAM).map(Element::own_text).as_deref(),
+        Some("https://gajim.org")
+    );
+}
+
+#[tokio::test]
+async fn a_client_with_a_token_is_logged_out() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    let mut phone = harness.client("juliet@localhost/phone").await;
+    crate::push::enables(&mut phone, "phone", "").await;
+    let account = harness.account("juliet@localhost").await;
+    let storage = harness.router.storage();
+    let token = NewToken {
+        mechanism: "HT-SHA-256-EXPR".to_owned(),
+        secret: vec![1; 32],
+        expires_at: jiff::Timestamp::MAX,
+        credentials_version: 0,
+        revocations_version: 0,
+    };
+    let issued = storage.tokens().issue(account.id, "agent", &token, None).await;
+    assert!(issued.expect("the database answers"));
+    let used = DeviceUse {
+        client: "agent".to_owned(),
+        resource: "phone".to_owned(),
+        software: None,
+        name: None,
+        credentials_version: None,
+        at: storage::time(1),
+    };
+    let recorded = storage.devices().record(&[(account.id, used)]).await;
+    recorded.expect("the database answers");
+    let listed = clients(&mut juliet).await;
+    let with_token = listed
+        .iter()
+        .find(|client| has(client, "auth", "fast"))
+        .expect("the phone");
+    assert!(!has(with_token, "auth", "password"));
+    let id = with_token.get("id").expect("an id");
+    let revoke = format!("<iq type='set' id='r'><revoke xmlns='urn:xmpp:cam:0' id='{id}'/></iq>");
+    juliet
+        .asks(&revoke, &format!("<iq type='result' id='r' to='{JULIET}'/>"))
+        .await;
+    let reason = phone.close_error().expect("its stream is closed");
+    assert_eq!(reason.condition, StreamCondition::NotAuthorized);
+    let profile = account.profile(storage).await.expect("the database answers");
+    assert!(profile.push().is_empty());
+    let left = storage.tokens().find(account.id, "agent").await;
+    assert!(left.expect("the database answers").is_empty());
+    assert_eq!(refused(&mut juliet, &revoke).await, Condition::ItemNotFound);
+}
+
+#[tokio::test]
+async fn a_client_that_knows_the_password_stays() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    let mut chamber = harness.client("juliet@localhost/chamber").await;
+    for client in clients(&mut juliet).await {
+        let id = client.get("id").expect("an id");
+        juliet
+            .sends(&format!("<iq type='set' id='r'><revoke xmlns='{CAM}' id='{id}'/></iq>"))
+            .await;
+        let answer = juliet.next_stanza().expect("an answer").to_xml();
+        assert!(answer.contains("<password-reset-required "), "{answer}");
+    }
+    assert_eq!(chamber.close_error(), None);
+}
+
+#[tokio::test]
+async fn others_do_not_see_the_clients() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.client("romeo@localhost/orchard").await;
+    let mut guest = harness.guest("guest@localhost/x").await;
+    let list = "<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>";
+    let of_juliet = list.replace("<iq ", "<iq to='juliet@localhost' ");
+    assert_eq!(refused(&mut romeo, &of_juliet).await, Condition::ServiceUnavailable);
+    assert_eq!(refused(&mut guest, list).await, Condition::NotAllowed);
+}
+
+#[tokio::test]
+async fn an_operator_can_forbid_the_list() {
+    let harness = Harness::with(Settings {
+        devices: DeviceSettings { keep_days: 0 },
+        ..Settings::default()
+    })
+    .await;
+    let mut juliet = harness.online(JULIET).await;
+    let list = "<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>";
+    assert_eq!(refused(&mut juliet, list).await, Condition::ServiceUnavailable);
+    let account = harness.account("juliet@localhost").await;
+    let stored = harness.router.storage().devices().list(account.id).await;
+    assert!(stored.expect("the database answers").is_empty());
+}
+
+testkit::across_nodes![
+    a_user_sees_connected_clients_and_those_that_can_log_in,
+    a_client_with_a_token_is_logged_out,
+    a_client_that_knows_the_password_stays,
+    others_do_not_see_the_clients,
+];

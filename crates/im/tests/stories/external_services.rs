@@ -1,0 +1,170 @@
+//! XEP-0215: External Service Discovery.
+
+use im::{ExternalServiceSettings, Settings};
+use protocol::{Element, xep::external_services::Credentials};
+use testkit::test_router::{Client, Harness};
+
+const ROMEO: &str = "romeo@localhost/orchard";
+const SERVICES: &str = "<services xmlns='urn:xmpp:extdisco:2'/>";
+
+/// A router that knows a STUN and two TURN servers.
+async fn harness(secret: Option<&str>) -> Harness {
+    let uris = [
+        "stun:calls.example.org",
+        "turn:calls.example.org",
+        "turns:calls.example.org:443",
+    ];
+    let external_services = ExternalServiceSettings {
+        servers: uris.iter().map(|uri| uri.parse().expect("it is valid")).collect(),
+        secret: secret.map(str::to_owned),
+        ..ExternalServiceSettings::default()
+    };
+    Harness::with(Settings {
+        external_services,
+        ..Settings::default()
+    })
+    .await
+}
+
+async fn ask(client: &mut Client, payload: &str) -> Element {
+    client
+        .sends(&format!("<iq type='get' id='s' to='localhost'>{payload}</iq>"))
+        .await;
+    client.next_stanza().expect("every request has a response").to_element()
+}
+
+/// The services in an answer: type, port, and whether there are credentials that the secret confirms.
+fn services(answer: &Element) -> Vec<(String, String, bool)> {
+    let attr = |service: &Element, name: &str| service.get(name).unwrap_or_default().to_owned();
+    let found = answer.elements().flat_map(Element::elements);
+    let found = found.filter(|service| service.get("host") == Some("calls.example.org"));
+    found
+        .map(|service| {
+            let username = attr(service, "username");
+            let expected = username.split_once(':').and_then(|(expires, account)| {
+                assert_eq!(account, "romeo@localhost");
+                let expires = jiff::Timestamp::from_second(expires.parse().ok()?).ok()?;
+                Some(Credentials::new("north", account, expires).password)
+            });
+            let is_signed = expected.is_some_and(|expected| expected == attr(service, "password"));
+            (attr(service, "type"), attr(service, "port"), is_signed)
+        })
+        .collect()
+}
+
+fn row(kind: &str, port: &str, is_signed: bool) -> (String, String, bool) {
+    (kind.to_owned(), port.to_owned(), is_signed)
+}
+
+#[tokio::test]
+async fn users_learn_the_servers_for_calls_with_credentials() {
+    let harness = harness(Some("north")).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let (stun, turn, turns) = (
+        row("stun", "3478", false),
+        row("turn", "3478", true),
+        row("turns", "443", true),
+    );
+    let credentials = |service: &str| format!("<credentials xmlns='urn:xmpp:extdisco:2'>{service}</credentials>");
+    for (request, expected) in [
+        (SERVICES.to_owned(), vec![stun, turn.clone(), turns.clone()]),
+        (
+            "<services xmlns='urn:xmpp:extdisco:2' type='turn'/>".to_owned(),
+            vec![turn.clone()],
+        ),
+        ("<services xmlns='urn:xmpp:extdisco:2' type='ftp'/>".to_owned(), vec![]),
+        (
+            credentials("<service type='turn' host='calls.example.org'/>"),
+            vec![turn],
+        ),
+        (
+            credentials("<service type='turns' host='calls.example.org' port='443'/>"),
+            vec![turns],
+        ),
+    ] {
+        let answer = ask(&mut romeo, &request).await;
+        assert_eq!(answer.get("type"), Some("result"), "{request}");
+        assert_eq!(services(&answer), expected, "{request}");
+    }
+    for (service, condition) in [
+        ("<service type='stun' host='calls.example.org'/>", "item-not-found"),
+        (
+            "<service type='turn' host='calls.example.org' port='1'/>",
+            "item-not-found",
+        ),
+        ("<service type='turn' host='example.org'/>", "item-not-found"),
+        ("<service type='turn'/>", "bad-request"),
+        ("", "bad-request"),
+    ] {
+        let answer = ask(&mut romeo, &credentials(service)).await.to_xml();
+        assert!(answer.contains(&format!("<{condition} ")), "{service}: {answer}");
+    }
+}
+
+#[tokio::test]
+async fn older_clients_get_the_same_answers_in_their_namespace() {
+    const OLD: &str = "urn:xmpp:extdisco:1";
+    let harness = harness(Some("north")).await;
+    assert!(harness.router.features().host_features().contains(&OLD));
+    let mut romeo = harness.client(ROMEO).await;
+    for (request, count) in [
+        (format!("<services xmlns='{OLD}'/>"), 3),
+        (
+            format!("<credentials xmlns='{OLD}'><service type='turn' host='calls.example.org'/></credentials>"),
+            1,
+        ),
+    ] {
+        let answer = ask(&mut romeo, &request).await;
+        let (found, xml) = (services(&answer), answer.to_xml());
+        assert_eq!(found.len(), count, "{xml}");
+        assert!(found.contains(&row("turn", "3478", true)), "{xml}");
+        assert!(xml.contains(OLD) && !xml.contains("extdisco:2"), "{xml}");
+    }
+}
+
+#[tokio::test]
+async fn without_a_secret_there_are_no_credentials() {
+    let harness = harness(None).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let answer = ask(&mut romeo, SERVICES).await;
+    assert_eq!(services(&answer).len(), 3);
+    assert!(!answer.to_xml().contains("password"));
+    assert!(!answer.to_xml().contains("restricted"));
+}
+
+#[tokio::test]
+async fn other_servers_users_do_not_learn_the_servers_for_calls() {
+    let harness = harness(Some("north")).await;
+    let mut romeo = harness.client(ROMEO).await;
+    // The answer would go to another server. So the stranger has the address of a local client here.
+    harness
+        .arrives(&format!(
+            "<iq type='get' id='s' from='{ROMEO}' to='localhost'>{SERVICES}</iq>"
+        ))
+        .await;
+    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    assert!(
+        answer.contains("<forbidden ") && !answer.contains("calls.example.org"),
+        "{answer}"
+    );
+}
+
+#[tokio::test]
+async fn without_servers_for_calls_there_is_no_such_service() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let answer = ask(&mut romeo, SERVICES).await.to_xml();
+    assert!(answer.contains("<service-unavailable "), "{answer}");
+    let features = harness.router.features();
+    assert!(!features.host_features().contains(&"urn:xmpp:extdisco:2"));
+}
+
+#[tokio::test]
+async fn guests_get_no_relays() {
+    let harness = harness(Some("north")).await;
+    let mut guest = harness.guest("guest@localhost/web").await;
+    assert_eq!(services(&ask(&mut guest, SERVICES).await), [row("stun", "3478", false)]);
+    let credentials =
+        "<credentials xmlns='urn:xmpp:extdisco:2'><service type='turn' host='calls.example.org'/></credentials>";
+    assert!(ask(&mut guest, credentials).await.to_xml().contains("<forbidden"));
+}

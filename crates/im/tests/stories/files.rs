@@ -1,0 +1,174 @@
+//! XEP-0363: users get addresses for uploads from the service of their host.
+
+use std::sync::Arc;
+
+use im::UploadService;
+use router::Registration;
+use testkit::{
+    test_router::{Client, Harness},
+    uploads::Uploads,
+};
+use uploads::Settings;
+
+const ROMEO: &str = "romeo@localhost/orchard";
+
+struct Fixture {
+    harness: Harness,
+    uploads: Uploads,
+    _registrations: Vec<Registration>,
+}
+
+impl Fixture {
+    async fn open() -> Self {
+        let harness = Harness::open().await;
+        let uploads = Uploads::new(harness.router.storage());
+        let service = UploadService::new(uploads.files.clone());
+        let register = |domain: &str| {
+            let services = harness.router.services();
+            services.register(domain, service.clone()).expect("the domain is free")
+        };
+        let registrations = vec![register("upload.localhost"), register("upload.example.net")];
+        Self {
+            uploads,
+            _registrations: registrations,
+            harness,
+        }
+    }
+}
+
+fn request(to: &str, attributes: &str) -> String {
+    format!("<iq type='get' id='s' to='{to}'><request xmlns='urn:xmpp:http:upload:0' {attributes}/></iq>")
+}
+
+async fn answer(client: &mut Client, request: &str) -> String {
+    client.sends(request).await;
+    let answer = client.next_stanza().map(|stanza| stanza.to_xml());
+    answer.unwrap_or_else(|| panic!("no answer to {request}"))
+}
+
+#[tokio::test]
+async fn a_user_finds_the_service_and_gets_a_slot() {
+    let fixture = Fixture::open().await;
+    let mut romeo = fixture.harness.client(ROMEO).await;
+    romeo
+        .asks(
+            "<iq type='get' id='i' to='localhost'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>",
+            "<iq type='result' id='i' from='localhost' to='romeo@localhost/orchard'>\
+             <query xmlns='http://jabber.org/protocol/disco#items'>\
+             <item jid='pubsub.localhost' name='Publish-subscribe'/>\
+             <item jid='search.localhost' name='User search'/>\
+             <item jid='upload.localhost' name='HTTP File Upload'/></query></iq>",
+        )
+        .await;
+    let info =
+        "<iq type='get' id='i' to='upload.localhost'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>";
+    let info = answer(&mut romeo, info).await;
+    for expected in [
+        "category='store'",
+        "type='file'",
+        "<feature var='urn:xmpp:http:upload:0'/>",
+        "<value>104857616</value>",
+    ] {
+        assert!(info.contains(expected), "{expected}: {info}");
+    }
+    let slot = request(
+        "upload.localhost",
+        "filename='très cool.jpg' size='23456' content-type='image/jpeg'",
+    );
+    let slot = answer(&mut romeo, &slot).await;
+    assert!(slot.contains("type='result'"), "{slot}");
+    let address = |name: &str| {
+        let (_, rest) = slot.split_once(&format!("<{name} url='")).expect("an address");
+        rest.split('\'').next().unwrap_or_default().to_owned()
+    };
+    let (put, get) = (address("put"), address("get"));
+    assert!(get.starts_with("https://localhost:7443/upload/"), "{get}");
+    assert!(get.ends_with("/tr%C3%A8s%20cool.jpg"), "{get}");
+    assert!(put.starts_with(&format!("{get}?")), "{put}");
+}
+
+#[tokio::test]
+async fn refused_slots_say_why() {
+    let fixture = Fixture::open().await;
+    let mut romeo = fixture.harness.client(ROMEO).await;
+    fixture.uploads.settings.store(Arc::new(Settings {
+        max_bytes: 10,
+        types: vec!["image/*".to_owned()],
+        ..Settings::default()
+    }));
+    let upload = "upload.localhost";
+    for (to, attributes, expected) in [
+        (
+            upload,
+            "filename='a' size='11' content-type='image/png'",
+            "<max-file-size>10</max-file-size>",
+        ),
+        (
+            upload,
+            "filename='a' size='5' content-type='text/html'",
+            "<not-acceptable",
+        ),
+        (upload, "filename='a'", "<bad-request"),
+        (
+            upload,
+            "filename='a' size='-1' content-type='image/png'",
+            "<bad-request",
+        ),
+        (
+            upload,
+            "filename='a' size='many' content-type='image/png'",
+            "<bad-request",
+        ),
+        (upload, "filename='a' size='0' content-type='image/png'", "<bad-request"),
+        (
+            upload,
+            "filename='a' size='5' content-type='image/png&#13;&#10;X-Header: x'",
+            "<not-acceptable",
+        ),
+        (upload, "size='5'", "<bad-request"),
+        // The service of another host.
+        (
+            "upload.example.net",
+            "filename='a' size='5' content-type='image/png'",
+            "<forbidden",
+        ),
+    ] {
+        let refused = answer(&mut romeo, &request(to, attributes)).await;
+        assert!(refused.contains(expected), "{attributes}: {refused}");
+        assert!(!refused.contains("<put"), "{refused}");
+    }
+    let image = "filename='a' size='5' content-type='image/png'";
+    let mut guest = fixture.harness.guest("guest@localhost/x").await;
+    let refused = answer(&mut guest, &request(upload, image)).await;
+    assert!(refused.contains("<forbidden"), "{refused}");
+    fixture.uploads.settings.store(Arc::new(Settings {
+        is_enabled: false,
+        ..Settings::default()
+    }));
+    let refused = answer(&mut romeo, &request(upload, image)).await;
+    assert!(refused.contains("<not-allowed"), "{refused}");
+    romeo
+        .sends("<message to='upload.localhost' type='chat'><body>hi</body></message>")
+        .await;
+    romeo.receives(
+        "<message type='error' from='upload.localhost' to='romeo@localhost/orchard'><error type='cancel'>\
+         <service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error></message>",
+    );
+}
+
+#[tokio::test]
+async fn a_young_account_uploads_less_than_others() {
+    let fixture = Fixture::open().await;
+    fixture.harness.young_account("bot@localhost").await;
+    let request = request("upload.localhost", "filename='a.mp4' size='60000000'");
+    for (full, second) in [
+        ("bot@localhost/bot", "new accounts may upload 100 MiB"),
+        (ROMEO, "<slot"),
+    ] {
+        let mut client = fixture.harness.client(full).await;
+        for expected in ["<slot", second] {
+            let answer = answer(&mut client, &request).await;
+            assert!(answer.contains(expected), "{answer}");
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! XEP-0160 (Offline Messages): an accepted message is delivered once, in order, and never lost.
+
+use im::{OfflinePolicy, OfflineSettings, Settings};
+use protocol::xep::carbons;
+use storage::StoredMessage;
+use testkit::test_router::{Client, Harness};
+
+pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
+pub(crate) const JULIET: &str = "juliet@localhost/balcony";
+
+pub(crate) async fn with(offline: OfflineSettings) -> Harness {
+    Harness::with(Settings {
+        offline,
+        ..Settings::default()
+    })
+    .await
+}
+
+pub(crate) async fn says(romeo: &mut Client, to: &str, text: &str) {
+    romeo
+        .sends(&format!(
+            "<message type='chat' to='{to}' id='m'><body>{text}</body></message>"
+        ))
+        .await;
+}
+
+pub(crate) fn delayed(text: &str) -> String {
+    format!(
+        "<message type='chat' id='m' from='romeo@localhost/orchard' to='juliet@localhost'><body>{text}</body>\
+         <delay xmlns='urn:xmpp:delay' from='localhost' stamp='*'>Offline Storage</delay></message>"
+    )
+}
+
+fn live(text: &str) -> String {
+    format!(
+        "<message type='chat' id='m' from='romeo@localhost/orchard' to='juliet@localhost'><body>{text}</body></message>"
+    )
+}
+
+/// Bodies of the messages that the client has received, also of those that came as copies, without its own presence.
+pub(crate) fn messages(client: &mut Client) -> Vec<String> {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter(|stanza| stanza.kind.name() == "message")
+        .map(|stanza| carbons::copied(&stanza).map_or(stanza, |(_, message)| message))
+        .map(|stanza| {
+            stanza
+                .find("body", protocol::ns::CLIENT)
+                .map(protocol::Child::text)
+                .unwrap_or_default()
+        })
+        .collect()
+}
+
+#[tokio::test]
+async fn messages_wait_and_arrive_in_order_with_the_time_they_were_sent() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    for text in ["one", "two", "three"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    romeo.receives_nothing();
+    let mut juliet = harness.client(JULIET).await;
+    juliet.receives_nothing();
+    juliet.sends("<presence/>").await;
+    for text in ["one", "two", "three"] {
+        juliet.receives(&delayed(text));
+    }
+    juliet.receives("<presence from='juliet@localhost/balcony' to='juliet@localhost'/>");
+    juliet.receives_nothing();
+}
+
+#[tokio::test]
+async fn an_imported_message_keeps_the_time_of_the_earlier_server() {
+    const STANZA: &str = "<message type='chat' id='m' from='romeo@localhost/orchard' to='juliet@localhost'>\
+        <body>hi</body><delay xmlns='urn:xmpp:delay' from='localhost' stamp='2020-01-02T03:04:05Z'/></message>";
+    let harness = Harness::open().await;
+    let account = harness.account("juliet@localhost").await;
+    let log = harness.router.storage().log();
+    let row = StoredMessage::received(account.id, log.next_id(), "romeo@localhost", STANZA);
+    let appended = log.append(row).expect("the queue has room");
+    appended.await.expect("the database answers");
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    juliet.receives(STANZA);
+}
+
+#[tokio::test]
+async fn only_unacknowledged_messages_are_sent_again() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    for text in ["one", "two"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    juliet.receives(&delayed("one"));
+    juliet.acknowledges();
+    juliet.receives(&delayed("two"));
+    juliet.drop_connection().await;
+
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), ["two"]);
+    juliet.leaves().await;
+
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    assert!(messages(&mut juliet).is_empty());
+}
+
+#[tokio::test]
+async fn a_client_with_negative_priority_gets_stored_messages_once_it_is_not_negative() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence><priority>-1</priority></presence>").await;
+    let mut romeo = harness.online(ROMEO).await;
+    says(&mut romeo, "juliet@localhost", "wait").await;
+    assert!(messages(&mut juliet).is_empty());
+    juliet.sends("<presence><priority>-2</priority></presence>").await;
+    assert!(messages(&mut juliet).is_empty());
+    juliet.sends("<presence><priority>0</priority></presence>").await;
+    assert_eq!(messages(&mut juliet), ["wait"]);
+    // No message is sent twice.
+    juliet.sends("<presence><priority>1</priority></presence>").await;
+    assert!(messages(&mut juliet).is_empty());
+}
+
+#[tokio::test]
+async fn a_second_client_does_not_get_messages_that_the_first_one_has() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    says(&mut romeo, "juliet@localhost", "once").await;
+    let mut balcony = harness.client(JULIET).await;
+    let mut chamber = harness.client("juliet@localhost/chamber").await;
+    balcony.sends("<presence/>").await;
+    chamber.sends("<presence/>").await;
+    assert_eq!(messages(&mut balcony), ["once"]);
+    assert!(messages(&mut chamber).is_empty());
+    // The first client is lost before it acknowledges, so the second one gets the message.
+    balcony.drop_connection().await;
+    assert_eq!(messages(&mut chamber), ["once"]);
+}
+
+#[tokio::test]
+async fn a_second_client_does_not_get_a_message_that_the_first_one_is_acknowledging() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut balcony = harness.online(JULIET).await;
+    balcony.skips();
+    for turns in 0..100 {
+        says(&mut romeo, "juliet@localhost", "once").await;
+        assert_eq!(messages(&mut balcony), ["once"]);
+        let mut chamber = harness.client("juliet@localhost/chamber").await;
+        let acknowledging = async {
+            for _ in 0..turns {
+                tokio::task::yield_now().await;
+            }
+            balcony.acknowledges();
+        };
+        tokio::join!(chamber.sends("<presence/>"), acknowledging);
+        assert!(messages(&mut chamber).is_empty(), "acknowledged after {turns} turns");
+        chamber.leaves().await;
+        balcony.skips();
+    }
+}
+
+#[tokio::test]
+async fn a_client_does_not_get_a_message_again_when_another_that_had_it_drop_connection() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut balcony = harness.online(JULIET).await;
+    let mut chamber = harness.online("juliet@localhost/chamber").await;
+    balcony.skips();
+    says(&mut romeo, "juliet@localhost", "to both").await;
+    assert_eq!(messages(&mut balcony), ["to both"]);
+    assert_eq!(messages(&mut chamber), ["to both"]);
+    balcony.drop_connection().await;
+    assert!(messages(&mut chamber).is_empty());
+    // Neither client has acknowledged the message, so it is still stored.
+    chamber.drop_connection().await;
+    let mut garden = harness.client("juliet@localhost/garden").await;
+    garden.sends("<presence/>").await;
+    assert_eq!(messages(&mut garden), ["to both"]);
+}
+
+#[tokio::test]
+async fn a_message_for_a_client_that_is_logging_out_goes_to_another() {
+    for acknowledges in [false, true] {
+        let harness = Harness::open().await;
+        let mut romeo = harness.online(ROMEO).await;
+        if acknowledges {
+            romeo = romeo.with_acknowledgements();
+        }
+        let mut chamber = harness.online("juliet@localhost/chamber").await;
+        let mut ending = harness.client(JULIET).await;
+        ending.sends("<presence><priority>5</priority></presence>").await;
+        chamber.skips();
+        // Its task has stopped accepting stanzas, but the session is still registered.
+        assert!(!ending.session.inbox.close_and_take().is_empty());
+        says(&mut romeo, "juliet@localhost", "somebody").await;
+        romeo.receives_nothing();
+        assert_eq!(messages(&mut chamber), ["somebody"], "{acknowledges}");
+    }
+}
+
+#[tokio::test]
+async fn a_message_for_a_lost_client_is_stored() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut careful = harness.online("romeo@localhost/careful").await.with_acknowledgements();
+    romeo.skips();
+    let mut juliet = harness.online(JULIET).await;
+    says(&mut romeo, "juliet@localhost", "without a promise").await;
+    careful
+        .sends("<message type='chat' to='juliet@localhost'><body>with a promise</body></message>")
+        .await;
+    juliet.receives(&live("without a promise"));
+    juliet.drop_connection().await;
+    romeo.receives_nothing();
+    careful.skips();
+
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), ["without a promise", "with a promise"]);
+}
+
+#[tokio::test]
+async fn a_message_is_acknowledged_once_it_is_durable() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    for (text, to) in [("stored", "juliet@localhost"), ("never", "nobody@localhost")] {
+        says(&mut romeo, to, text).await;
+    }
+    romeo
+        .sends("<message to='juliet@localhost'><active xmlns='http://jabber.org/protocol/chatstates'/></message>")
+        .await;
+    romeo.session.pending_acks.all_settled().await;
+    assert_eq!(romeo.handled(), 3);
+    let account = harness.account("juliet@localhost").await;
+    let usage = harness
+        .router
+        .storage()
+        .log()
+        .usage(account.id.into())
+        .await
+        .expect("the database answers");
+    assert_eq!(usage.rows, 1);
+}
+
+#[tokio::test]
+async fn many_stored_messages_are_sent_in_batches_as_the_client_takes_them() {
+    let harness = with(OfflineSettings {
+        policy: OfflinePolicy::Always,
+        ..OfflineSettings::default()
+    })
+    .await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    for number in 0..450 {
+        says(&mut romeo, "juliet@localhost", &number.to_string()).await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    let mut received = messages(&mut juliet);
+    assert_eq!(received.len(), 200);
+    while received.len() < 450 {
+        juliet.acknowledges();
+        // A separate task sends the rest.
+        tokio::task::yield_now().await;
+        received.extend(messages(&mut juliet));
+    }
+    assert!(
+        received.iter().map(String::as_str).eq((0..450)
+            .map(|number| number.to_string())
+            .collect::<Vec<_>>()
+            .iter()
+            .map(String::as_str))
+    );
+    juliet.acknowledges();
+    juliet.leaves().await;
+    let account = harness.account("juliet@localhost").await;
+    let usage = harness
+        .router
+        .storage()
+        .log()
+        .usage(account.id.into())
+        .await
+        .expect("the database answers");
+    assert_eq!(usage.rows, 0);
+}
+
+#[tokio::test]
+async fn stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    let mut juliet = harness.client(JULIET).await;
+    says(&mut romeo, "juliet@localhost", "from a friend").await;
+    tybalt
+        .sends("<message to='juliet@localhost'><body>from a foe</body></message>")
+        .await;
+    juliet
+        .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='Tybalt@localhost'/></block></iq>")
+        .await;
+    juliet.skips();
+    juliet.sends("<presence/>").await;
+    assert_eq!(messages(&mut juliet), ["from a friend"]);
+    juliet.leaves().await;
+    let mut juliet = harness.online(JULIET).await;
+    assert!(messages(&mut juliet).is_empty());
+}
+
+/// A message sent while the recipient logs in is neither lost nor delivered twice.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn messages_sent_while_the_recipient_logs_in_are_delivered_once() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    for round in 0..20 {
+        let mut romeo = harness.client(&format!("romeo@localhost/{round}")).await;
+        let mut juliet = harness.client(JULIET).await;
+        let sending = tokio::spawn(async move {
+            for number in 0..10 {
+                romeo
+                    .sends(&format!(
+                        "<message to='juliet@localhost'><body>{number}</body></message>"
+                    ))
+                    .await;
+            }
+            romeo.leaves().await;
+        });
+        juliet.sends("<presence/>").await;
+        sending.await.expect("sending does not fail");
+        let expected: Vec<String> = (0..10).map(|number| number.to_string()).collect();
+        assert_eq!(messages(&mut juliet), expected, "round {round}");
+        juliet.leaves().await;
+    }
+}
+
+testkit::across_nodes![
+    messages_wait_and_arrive_in_order_with_the_time_they_were_sent,
+    only_unacknowledged_messages_are_sent_again,
+    a_client_with_negative_priority_gets_stored_messages_once_it_is_not_negative,
+    a_second_client_does_not_get_messages_that_the_first_one_has,
+    a_client_does_not_get_a_message_again_when_another_that_had_it_drop_connection,
+    a_message_for_a_lost_client_is_stored,
+    stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered,
+];

@@ -1,0 +1,424 @@
+//! XEP-0357: Push Notifications.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use im::{PushSettings, PushText, Settings};
+use protocol::{Condition, Element, Stanza, xep::data_forms::Form};
+use push::Devices;
+use router::Router;
+use storage::{PushDevice, PushService, PushServices};
+use testkit::{
+    other_servers::OtherServers,
+    refusals::refused,
+    test_rooms::{RoomHarness, join},
+    test_router::{Client, Harness, jid},
+};
+
+use crate::{
+    offline::{JULIET, ROMEO, says},
+    push_devices::pass,
+};
+
+const APP: &str = "push.example";
+const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
+
+/// The push service, on another server.
+struct App {
+    router: Arc<Router>,
+    others: OtherServers,
+    arrived: VecDeque<Stanza>,
+}
+
+impl App {
+    fn of(harness: &Harness) -> Self {
+        Self {
+            router: harness.router.clone(),
+            others: OtherServers::of(&harness.router),
+            arrived: VecDeque::new(),
+        }
+    }
+
+    fn next_stanza(&mut self) -> Option<Stanza> {
+        let stanzas = self.others.take().into_iter();
+        self.arrived
+            .extend(stanzas.filter(|stanza| stanza.to == Some(jid(APP))));
+        self.arrived.pop_front()
+    }
+
+    async fn sends(&self, xml: &str) {
+        let stanza = Stanza::parse(xml.as_bytes()).expect("it is valid");
+        self.router.route(stanza.from(jid(APP))).await;
+        testkit::test_cluster::across_nodes::settle(&self.router).await;
+    }
+}
+
+/// What the service gets.
+struct Notification {
+    id: String,
+    node: String,
+    summary: Form,
+    priority: Option<String>,
+    options: Option<Form>,
+}
+
+/// A server that sends the texts of messages, so that the stories can tell the notifications apart.
+async fn with_texts() -> Harness {
+    let push = PushSettings {
+        message_text: PushText::Full,
+        has_sender: true,
+    };
+    Harness::with(Settings {
+        push,
+        ..Settings::default()
+    })
+    .await
+}
+
+pub(crate) async fn enables(client: &mut Client, node: &str, inside: &str) {
+    let jid = client.session.jid.clone();
+    client
+        .asks(
+            &format!(
+                "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{APP}' node='{node}'>{inside}</enable></iq>"
+            ),
+            &format!("<iq type='result' id='e' to='{jid}'/>"),
+        )
+        .await;
+}
+
+/// The next notification. A separate task sends it.
+async fn notification(app: &mut App) -> Notification {
+    let stanza = loop {
+        match app.next_stanza() {
+            Some(stanza) => break stanza,
+            None => tokio::task::yield_now().await,
+        }
+    };
+    let pubsub = stanza.find("pubsub", PUBSUB).expect("a notification").to_element();
+    let publish = pubsub.find("publish", PUBSUB).expect("a notification");
+    let item = publish.find("item", PUBSUB).expect("an item");
+    let payload = item.find("notification", "urn:xmpp:push:0").expect("its payload");
+    Notification {
+        id: stanza.id.expect("a request has an id").to_string(),
+        node: publish.get("node").expect("a node").to_owned(),
+        summary: Form::find_in(payload).expect("a summary"),
+        priority: payload
+            .find("priority", "tigase:push:priority:0")
+            .map(Element::own_text),
+        options: pubsub.find("publish-options", PUBSUB).and_then(Form::find_in),
+    }
+}
+
+impl Notification {
+    fn text(&self) -> Option<&str> {
+        self.summary.get("last-message-body")
+    }
+
+    async fn accept(&self, app: &App) {
+        app.sends(&format!("<iq type='result' id='{}' to='localhost'/>", self.id))
+            .await;
+    }
+
+    async fn refuse(&self, app: &App, kind: &str, condition: &str) {
+        let error = format!("<error type='{kind}'><{condition} xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>");
+        app.sends(&format!(
+            "<iq type='error' id='{}' to='localhost'>{error}</iq>",
+            self.id
+        ))
+        .await;
+    }
+}
+
+/// Juliet's registrations.
+async fn registered(harness: &Harness) -> Vec<PushService> {
+    let account = harness.account("juliet@localhost").await;
+    let services = harness.router.storage().push_services();
+    services.list(account.id).await.expect("the database answers")
+}
+
+/// Waits until the answer of a service is in the database, and then in memory.
+async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> bool) {
+    let account = harness.account("juliet@localhost").await;
+    while !account.loaded().is_some_and(|profile| is_stored(&profile.push())) {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_message_for_an_offline_account_wakes_its_app() {
+    let harness = Harness::open().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    let options = "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'>\
+                   <value>http://jabber.org/protocol/pubsub#publish-options</value></field>\
+                   <field var='secret'><value>s3cret</value></field></x>";
+    enables(&mut juliet, "n", options).await;
+    juliet.leaves().await;
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    let notification = notification(&mut app).await;
+    assert_eq!(notification.node, "n");
+    assert_eq!(notification.summary.get("message-count"), Some("1"));
+    assert_eq!(
+        notification.text(),
+        Some("New message"),
+        "apps for iOS need a text, and the provider of the app must not read messages"
+    );
+    assert_eq!(notification.priority.as_deref(), Some("high"));
+    assert_eq!(notification.summary.get("last-message-sender"), None);
+    let options = notification.options.expect("the client's options");
+    assert_eq!(options.get("secret"), Some("s3cret"));
+}
+
+#[tokio::test]
+async fn only_messages_that_no_client_shows_are_announced() {
+    let harness = with_texts().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.online(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    says(&mut romeo, "juliet@localhost", "seen").await;
+    juliet.skips();
+    juliet.leaves().await;
+    romeo
+        .sends("<message type='chat' to='juliet@localhost'><received xmlns='urn:xmpp:receipts' id='1'/></message>")
+        .await;
+    says(&mut romeo, "juliet@localhost", "waits").await;
+    let notification = notification(&mut app).await;
+    assert_eq!(notification.text(), Some("waits"));
+    assert_eq!(notification.summary.get("last-message-sender"), Some(ROMEO));
+    assert_eq!(notification.summary.get("message-count"), Some("1"));
+}
+
+#[tokio::test]
+async fn a_silent_service_does_not_hold_back_the_next_notification() {
+    let harness = with_texts().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    says(&mut romeo, "juliet@localhost", "one").await;
+    assert_eq!(notification(&mut app).await.text(), Some("one"));
+    says(&mut romeo, "juliet@localhost", "two").await;
+    pass(Duration::from_secs(1)).await;
+    assert_eq!(notification(&mut app).await.text(), Some("two"));
+    assert!(
+        !registered(&harness).await[0].is_failing,
+        "the first one has not timed out"
+    );
+}
+
+#[tokio::test]
+async fn a_remote_room_that_the_user_is_in_is_no_stranger() {
+    let harness = with_texts().await;
+    let mut app = App::of(&harness);
+    let mut juliet = harness.online(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.sends(&join("ball@muc.example/juliet")).await;
+    harness.router.on_disconnected(&juliet.session);
+    for text in ["chat"; 49].into_iter().chain(["last"]) {
+        let head = format!("type='groupchat' from='ball@muc.example/romeo' to='{JULIET}'");
+        harness
+            .arrives(&format!("<message {head}><body>{text}</body></message>"))
+            .await;
+    }
+    assert_eq!(announced_until(&mut app, "last").await, 50);
+}
+
+#[tokio::test]
+async fn a_slow_service_gets_later_messages_together() {
+    let harness = with_texts().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    for text in ["one", "two", "three", "four"] {
+        says(&mut romeo, "juliet@localhost", text).await;
+    }
+    let (mut announced, mut last) = (0, String::new());
+    while announced < 4 {
+        let notification = notification(&mut app).await;
+        let count = notification.summary.get("message-count").expect("a number");
+        announced += count.parse::<u32>().expect("a number");
+        last = notification.text().unwrap_or_default().to_owned();
+        notification.accept(&app).await;
+    }
+    assert_eq!((announced, last.as_str()), (4, "four"));
+}
+
+/// Notifications survive a bad hour of the service.
+#[tokio::test]
+async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() {
+    let harness = Harness::open().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    for (kind, condition) in [
+        ("cancel", "service-unavailable"),
+        ("cancel", "remote-server-not-found"),
+        ("cancel", "remote-server-timeout"),
+        ("wait", "remote-server-timeout"),
+        ("wait", "internal-server-error"),
+        ("wait", "resource-constraint"),
+        ("cancel", "item-not-found"),
+        ("cancel", "policy-violation"),
+    ] {
+        says(&mut romeo, "juliet@localhost", "one").await;
+        notification(&mut app).await.refuse(&app, kind, condition).await;
+        until(&harness, |found| found.len() == 1 && found[0].is_failing).await;
+        says(&mut romeo, "juliet@localhost", "two").await;
+        notification(&mut app).await.accept(&app).await;
+        until(&harness, |found| found.len() == 1 && !found[0].is_failing).await;
+    }
+    for condition in ["item-not-found", "feature-not-implemented", "not-allowed"] {
+        enables(&mut juliet, "n", "").await;
+        for _ in 0..PushServices::FAILURES_MAX {
+            says(&mut romeo, "juliet@localhost", "three").await;
+            notification(&mut app).await.refuse(&app, "cancel", condition).await;
+        }
+        while juliet.session.has_push() {
+            tokio::task::yield_now().await;
+        }
+        assert!(registered(&harness).await.is_empty());
+    }
+}
+
+/// Notifications come from the host. They would pass block lists and the rule for strangers, and the host may change
+/// every node of its publish-subscribe service.
+#[tokio::test]
+async fn no_account_and_no_room_here_can_be_a_push_service() {
+    let rooms = RoomHarness::open().await;
+    let harness = &rooms.harness;
+    let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
+    let (account, services) = (juliet.session.account.clone(), harness.router.storage().push_services());
+    for service in [
+        ROMEO,
+        "romeo@localhost",
+        "example.net",
+        "pubsub.localhost",
+        "ball@conference.localhost/romeo",
+        "rosaline@elsewhere.example/phone",
+    ] {
+        let enable = format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{service}' node='n'/></iq>");
+        assert_eq!(refused(&mut juliet, &enable).await, Condition::NotAllowed, "{service}");
+        // An earlier version has stored it.
+        let device = PushDevice::default();
+        let stored = services.enable(account.id, service, "n", &device, None);
+        let stored = Devices::of(&harness.router)
+            .registrations
+            .change_push(&harness.router, &account, stored)
+            .await;
+        stored.expect("the database answers");
+    }
+    juliet.leaves().await;
+    says(&mut romeo, "juliet@localhost", "hi").await;
+    until(harness, |found| found.iter().all(|found| found.is_failing)).await;
+    romeo.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_domain_wakes_a_phone_a_few_times_and_others_still_do() {
+    let harness = with_texts().await;
+    let mut app = App::of(&harness);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    let spam = (0..40).map(|number| (format!("s{number}@junk.example"), "spam"));
+    for (from, text) in spam.chain([("rosaline@elsewhere.example".to_owned(), "honest")]) {
+        let message = format!("<message from='{from}' to='juliet@localhost'><body>{text}</body></message>");
+        harness.arrives(&message).await;
+    }
+    assert_eq!(announced_until(&mut app, "honest").await, 10 + 1);
+}
+
+#[tokio::test]
+async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
+    let harness = with_texts().await;
+    let mut app = App::of(&harness);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    let bot = harness.young_account("bot@localhost").await;
+    bot.set_young_limits(Some(router::YoungLimits::of_account(jiff::Timestamp::MAX, 30)));
+    for (sender, text, count) in [("bot", "spam", 15), ("paris", "hello", 15), ("nurse", "honest", 1)] {
+        let mut sender = harness.client(&format!("{sender}@localhost/x")).await;
+        for _ in 0..count {
+            let message = format!("<message to='juliet@localhost'><body>{text}</body></message>");
+            sender.sends(&message).await;
+        }
+    }
+    assert_eq!(announced_until(&mut app, "honest").await, 10 + 15 + 1);
+}
+
+/// Number of the messages that notifications announce, up to the one with this text.
+async fn announced_until(app: &mut App, text: &str) -> u32 {
+    let mut announced = 0;
+    loop {
+        let notification = notification(app).await;
+        let count = notification.summary.get("message-count").expect("a number");
+        announced += count.parse::<u32>().expect("a number");
+        if notification.text() == Some(text) {
+            return announced;
+        }
+        notification.accept(app).await;
+    }
+}
+
+#[tokio::test]
+async fn a_client_disables_its_service() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    for node in ["a", "b", "c"] {
+        enables(&mut juliet, node, "").await;
+    }
+    for (node, left) in [("node='b'", &["a", "c"][..]), ("", &[][..])] {
+        juliet
+            .asks(
+                &format!("<iq type='set' id='d'><disable xmlns='urn:xmpp:push:0' jid='{APP}' {node}/></iq>"),
+                &format!("<iq type='result' id='d' to='{JULIET}'/>"),
+            )
+            .await;
+        let found = registered(&harness).await;
+        let nodes: Vec<&str> = found.iter().map(|found| found.node.as_str()).collect();
+        assert_eq!(nodes, left);
+    }
+}
+
+#[tokio::test]
+async fn invalid_requests_and_those_of_others_are_refused() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client(JULIET).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let enable = format!("<enable xmlns='urn:xmpp:push:0' jid='{APP}' node='n'/>");
+    let long = enable.replace("'n'", &format!("'{}'", "n".repeat(2000)));
+    for (head, payload, condition) in [
+        (
+            "type='set'",
+            "<enable xmlns='urn:xmpp:push:0' node='n'/>",
+            "bad-request",
+        ),
+        ("type='get'", enable.as_str(), "bad-request"),
+        ("type='set'", long.as_str(), "not-acceptable"),
+    ] {
+        assert_eq!(
+            refused(&mut juliet, &format!("<iq id='e' {head}>{payload}</iq>"))
+                .await
+                .as_str(),
+            condition,
+            "{head} {payload}"
+        );
+    }
+    let to_juliet = format!("<iq id='e' type='set' to='juliet@localhost'>{enable}</iq>");
+    assert_eq!(refused(&mut romeo, &to_juliet).await, Condition::Forbidden);
+    assert!(registered(&harness).await.is_empty());
+    let mut guest = harness.guest("guest@localhost/x").await;
+    assert_eq!(
+        refused(&mut guest, &format!("<iq id='e' type='set'>{enable}</iq>")).await,
+        Condition::NotAllowed
+    );
+}
+
+testkit::across_nodes![
+    a_message_for_an_offline_account_wakes_its_app,
+    only_messages_that_no_client_shows_are_announced,
+    a_slow_service_gets_later_messages_together,
+    invalid_requests_and_those_of_others_are_refused,
+];

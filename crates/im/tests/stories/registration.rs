@@ -1,0 +1,221 @@
+//! XEP-0077 for existing accounts: changing the password and removing the account.
+
+use im::{RegistrationSettings, Settings};
+use protocol::{Condition, StreamCondition};
+use storage::{Credentials, Role, RoleChange};
+use testkit::{
+    refusals::refused,
+    test_router::{Harness, jid},
+};
+
+const ROMEO: &str = "romeo@localhost/orchard";
+
+fn register(inside: &str) -> String {
+    format!("<iq type='set' id='r' to='localhost'><query xmlns='jabber:iq:register'>{inside}</query></iq>")
+}
+
+#[tokio::test]
+async fn a_password_change_closes_the_other_streams_of_the_account() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let mut second = harness.client("romeo@localhost/street").await;
+    let account = harness.account("romeo@localhost").await;
+    let credentials = || async {
+        let accounts = harness.router.storage().accounts();
+        accounts
+            .credentials(account.id)
+            .await
+            .expect("the database answers")
+            .expect("the account is there")
+    };
+    let before = credentials().await;
+    for request in [
+        register("<username>Romeo</username><password>wherefore art thou</password>"),
+        register("<username>romeo</username><password>deny thy father</password>").replace(" to='localhost'", ""),
+    ] {
+        let from = if request.contains(" to=") {
+            "from='localhost'"
+        } else {
+            ""
+        };
+        romeo
+            .asks(&request, &format!("<iq type='result' id='r' {from} to='{ROMEO}'/>"))
+            .await;
+    }
+    assert_ne!(credentials().await, before);
+    assert_eq!(
+        second.close_error().map(|error| error.condition),
+        Some(StreamCondition::Reset)
+    );
+    assert_eq!(romeo.close_error(), None);
+}
+
+#[tokio::test]
+async fn a_login_to_a_deleted_account_does_not_replace_its_successor() {
+    let harness = Harness::open().await;
+    let (romeo, accounts) = (jid("romeo@localhost"), harness.router.accounts());
+    let old = harness.account("romeo@localhost").await.id;
+    let deleted = harness.router.storage().accounts().delete(old).await;
+    assert!(deleted.expect("the database answers"));
+    harness.router.accounts().forget_account(&romeo);
+    let new = harness.account("romeo@localhost").await.id;
+    assert_eq!(accounts.get_or_insert(old, &romeo).id, old);
+    let found = accounts.find(&romeo).await.expect("the database answers");
+    assert_eq!(found.map(|account| account.id), Some(new));
+}
+
+/// Somebody else has changed the password, on a node whose notice has not arrived yet.
+#[tokio::test]
+async fn a_stream_cannot_undo_a_password_change_after_its_login() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let (account, accounts) = (romeo.session.account.id, harness.router.storage().accounts());
+    let changed = accounts.change_credentials(account, &Credentials::default()).await;
+    assert!(changed.expect("the database answers"));
+    let request = register("<username>romeo</username><password>stolen</password>");
+    assert_eq!(refused(&mut romeo, &request).await, Condition::NotAuthorized);
+    let credentials = accounts.credentials(account).await.expect("the database answers");
+    assert_eq!(credentials, Some(Credentials::default()));
+}
+
+#[tokio::test]
+async fn invalid_password_changes_are_refused() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    for (inside, condition) in [
+        ("", "bad-request"),
+        ("<password>x</password>", "not-acceptable"),
+        ("<username>romeo</username><password/>", "not-acceptable"),
+        ("<username>juliet</username><password>x</password>", "not-allowed"),
+        ("<username>ro@meo</username><password>x</password>", "not-allowed"),
+        ("<username>romeo</username><password>&#9;</password>", "not-acceptable"),
+        ("<remove/><username>romeo</username>", "bad-request"),
+    ] {
+        assert_eq!(
+            refused(&mut romeo, &register(inside)).await.as_str(),
+            condition,
+            "{inside}"
+        );
+    }
+    let elsewhere =
+        register("<username>romeo</username><password>x</password>").replace("'localhost'", "'example.net'");
+    assert_eq!(refused(&mut romeo, &elsewhere).await, Condition::RegistrationRequired);
+}
+
+#[tokio::test]
+async fn the_registration_form_says_that_the_account_is_registered() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    romeo
+        .asks(
+            "<iq type='get' id='r'><query xmlns='jabber:iq:register'/></iq>",
+            &format!(
+                "<iq type='result' id='r' to='{ROMEO}'><query xmlns='jabber:iq:register'><registered/>\
+                 <instructions>*</instructions><username>romeo</username><password/></query></iq>"
+            ),
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn removing_an_account_ends_its_subscriptions_and_deletes_its_data() {
+    let harness = Harness::open().await;
+    harness.make_contacts("romeo@localhost", "juliet@localhost").await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut second = harness.online("romeo@localhost/street").await;
+    juliet.skips();
+    romeo.skips();
+    second.skips();
+    let before = harness.account("romeo@localhost").await.id;
+    romeo.sends(&register("<remove/>")).await;
+    romeo.receives("<iq type='result' id='r' from='localhost' to='romeo@localhost/orchard'/>");
+    for client in [&mut romeo, &mut second] {
+        assert_eq!(
+            client.close_error().map(|error| error.condition),
+            Some(StreamCondition::NotAuthorized)
+        );
+    }
+    romeo.leaves().await;
+    second.leaves().await;
+    let received: Vec<String> = std::iter::from_fn(|| juliet.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    for (kind, count) in [
+        ("type='unsubscribe'", 1),
+        ("type='unsubscribed'", 1),
+        ("orchard' to='juliet@localhost' type='unavailable'", 1),
+    ] {
+        assert_eq!(
+            received.iter().filter(|xml| xml.contains(kind)).count(),
+            count,
+            "{kind} {received:#?}"
+        );
+    }
+    juliet
+        .asks(
+            "<iq type='get' id='g'><query xmlns='jabber:iq:roster'/></iq>",
+            "<iq type='result' id='g' to='juliet@localhost/balcony'><query xmlns='jabber:iq:roster'>\
+             <item jid='romeo@localhost' subscription='none'/></query></iq>",
+        )
+        .await;
+    assert!(
+        harness
+            .router
+            .accounts()
+            .find(&jid("romeo@localhost"))
+            .await
+            .expect("the database answers")
+            .is_none()
+    );
+    assert_ne!(harness.account("romeo@localhost").await.id, before);
+}
+
+#[tokio::test]
+async fn the_last_owner_cannot_remove_itself() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let mut juliet = harness.client("juliet@localhost/balcony").await;
+    let administrators = harness.router.storage().administrators();
+    for account in [&romeo.session.account, &juliet.session.account] {
+        let granted = administrators.grant(account.id, Role::Owner, "the test").await;
+        assert_eq!(granted.expect("the database answers"), RoleChange::Done);
+    }
+    juliet.sends(&register("<remove/>")).await;
+    juliet.receives("<iq type='result' id='r' from='localhost' to='juliet@localhost/balcony'/>");
+    assert_eq!(refused(&mut romeo, &register("<remove/>")).await, Condition::NotAllowed);
+    assert_eq!(romeo.close_error(), None);
+    let role = administrators.role(romeo.session.account.id).await;
+    assert_eq!(role.expect("the database answers"), Some(Role::Owner));
+}
+
+#[tokio::test]
+async fn password_changes_and_account_removal_can_be_disabled() {
+    let registration = RegistrationSettings {
+        password_change: false,
+        account_removal: false,
+    };
+    let harness = Harness::with(Settings {
+        registration,
+        ..Settings::default()
+    })
+    .await;
+    let mut romeo = harness.client(ROMEO).await;
+    assert_eq!(
+        refused(
+            &mut romeo,
+            &register("<username>romeo</username><password>x</password>")
+        )
+        .await,
+        Condition::NotAllowed
+    );
+    assert_eq!(refused(&mut romeo, &register("<remove/>")).await, Condition::NotAllowed);
+    let mut guest = harness.guest("guest@localhost/x").await;
+    assert_eq!(refused(&mut guest, &register("<remove/>")).await, Condition::NotAllowed);
+}
+
+testkit::across_nodes![
+    a_password_change_closes_the_other_streams_of_the_account,
+    the_last_owner_cannot_remove_itself,
+    password_changes_and_account_removal_can_be_disabled,
+];

@@ -1,0 +1,256 @@
+//! XEP-0055: Jabber Search.
+
+use im::{SearchSettings, Settings, VcardAudience, VcardSettings};
+use protocol::{Element, xep::data_forms::Form};
+use router::TrustSettings;
+use testkit::{
+    other_servers::OtherServers,
+    test_router::{Client, Harness, jid},
+};
+
+const ROMEO: &str = "romeo@localhost/orchard";
+const SERVICE: &str = "search.localhost";
+const CAPULETS: &str = "<last>capulet</last>";
+
+/// Juliet and Tybalt Capulet, and Paris, with their vCards.
+async fn residents(harness: &Harness) -> [Client; 3] {
+    let people = [
+        ("juliet@localhost/balcony", "Juliet", "Capulet"),
+        ("tybalt@localhost/street", "Tybalt", "Capulet"),
+        ("paris@localhost/church", "Paris", ""),
+    ];
+    let mut clients = Vec::new();
+    for (jid, first, last) in people {
+        let mut client = harness.client(jid).await;
+        let names = format!("<N><GIVEN>{first}</GIVEN><FAMILY>{last}</FAMILY></N>");
+        client
+            .sends(&format!(
+                "<iq type='set' id='v'><vCard xmlns='vcard-temp'>{names}</vCard></iq>"
+            ))
+            .await;
+        client.skips();
+        clients.push(client);
+    }
+    clients.try_into().ok().expect("there are three")
+}
+
+async fn ask(client: &mut Client, kind: &str, inside: &str) -> Element {
+    ask_at(client, "localhost", kind, inside).await
+}
+
+async fn ask_at(client: &mut Client, to: &str, kind: &str, inside: &str) -> Element {
+    client
+        .sends(&format!(
+            "<iq type='{kind}' id='s' to='{to}'><query xmlns='jabber:iq:search'>{inside}</query></iq>"
+        ))
+        .await;
+    client.next_stanza().expect("every request has a response").to_element()
+}
+
+/// Addresses of the people found.
+async fn search(client: &mut Client, inside: &str) -> Vec<String> {
+    let answer = ask(client, "set", inside).await;
+    assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+    let items = answer.elements().flat_map(Element::elements);
+    items.filter_map(|item| item.get("jid").map(str::to_owned)).collect()
+}
+
+#[tokio::test]
+async fn people_are_found_by_the_names_in_their_vcards() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let form = ask(&mut romeo, "get", "").await;
+    let query = form.elements().next().expect("a form");
+    assert!(query.find("last", "jabber:iq:search").is_some());
+    assert!(Form::find_in(query).is_some_and(|form| form.find("last").is_some()));
+
+    assert_eq!(
+        search(&mut romeo, CAPULETS).await,
+        ["juliet@localhost", "tybalt@localhost"]
+    );
+    assert_eq!(
+        search(&mut romeo, "<first>JUL</first><last>cap</last>").await,
+        ["juliet@localhost"]
+    );
+    romeo
+        .asks(
+            "<iq type='set' id='s' to='localhost'><query xmlns='jabber:iq:search'><nick>cat</nick></query></iq>",
+            &format!("<iq type='result' id='s' from='localhost' to='{ROMEO}'><query xmlns='jabber:iq:search'/></iq>"),
+        )
+        .await;
+
+    let submitted = "<x xmlns='jabber:x:data' type='submit'><field var='first'><value>paris</value></field></x>";
+    let answer = ask(&mut romeo, "set", submitted).await;
+    let table = answer.elements().find_map(Form::find_in).expect("a table");
+    let values: Vec<_> = table.items[0].iter().flat_map(|field| &field.values).collect();
+    assert_eq!(values[..2], ["paris@localhost", "Paris"]);
+    assert_eq!(table.reported.len(), 5);
+}
+
+/// Names of the accounts that the service finds. Plain fields and a data form must find the same.
+async fn found(client: &mut Client, fields: &[(&str, &str)]) -> Vec<String> {
+    let plain: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| format!("<{name}>{value}</{name}>"))
+        .collect();
+    let answer = ask_at(client, SERVICE, "set", &plain.concat()).await;
+    let items = answer.elements().flat_map(Element::elements);
+    let jids: Vec<_> = items.filter_map(|item| item.get("jid")).collect();
+    let field = |(name, value): &(&str, &str)| format!("<field var='{name}'><value>{value}</value></field>");
+    let fields: String = fields.iter().map(field).collect();
+    let form = format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
+    let answer = ask_at(client, SERVICE, "set", &form).await;
+    let table = answer.elements().find_map(Form::find_in);
+    let table = table.unwrap_or_else(|| panic!("no table: {}", answer.to_xml()));
+    let in_table: Vec<_> = table.items.iter().map(|row| row[0].values[0].as_str()).collect();
+    assert_eq!(in_table, jids, "{fields}");
+    jids.iter().map(|jid| jid.replace("@localhost", "")).collect()
+}
+
+#[tokio::test]
+async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() {
+    let harness = Harness::open().await;
+    let mut cleo = harness.client("cm@localhost/desk").await;
+    cleo.sends(
+        "<iq type='set' id='v'><vCard xmlns='vcard-temp'><N><GIVEN>Cleo</GIVEN><FAMILY>Marsh</FAMILY></N>\
+         <EMAIL><USERID>sales@benefit.example</USERID></EMAIL></vCard></iq>",
+    )
+    .await;
+    harness.account("ben@localhost").await;
+    let mut romeo = harness.client(ROMEO).await;
+    let cases: [(&[_], &[&str]); 12] = [
+        (&[("search", "cleo marsh")], &["cm"]),
+        (&[("search", "c*sh")], &["cm"]),
+        (&[("search", "sales@")], &["cm"]),
+        (&[("search", "Ben")], &["cm", "ben"]),
+        (&[("search", "Ben@localhost")], &["ben"]),
+        (&[("search", "ben"), ("Username", "1"), ("Email", "0")], &["ben"]),
+        (&[("search", "ben"), ("Email", "true")], &["cm"]),
+        (&[("search", "*")], &["cm", "ben", "romeo"]),
+        (&[("search", "%")], &[]),
+        (&[("last", "Cleo")], &["cm"]),
+        (&[("last", "ben")], &["ben"]),
+        (&[("first", "cleo"), ("last", "stone")], &[]),
+    ];
+    for (fields, expected) in cases {
+        assert_eq!(found(&mut romeo, fields).await, expected, "{fields:?}");
+    }
+    let answer = ask_at(&mut romeo, SERVICE, "set", "<search>ben</search><Name>0</Name>").await;
+    assert!(answer.to_xml().contains("<not-acceptable "), "no box is on");
+}
+
+#[tokio::test]
+async fn a_young_account_finds_somebody_without_a_vcard_only_by_the_whole_name() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    harness.account("ben@localhost").await;
+    harness.young_account("new@localhost").await;
+    let mut new = harness.client("new@localhost/x").await;
+    assert_eq!(found(&mut new, &[("search", "*")]).await, ["juliet", "tybalt", "paris"]);
+    assert!(found(&mut new, &[("search", "be")]).await.is_empty());
+    assert_eq!(found(&mut new, &[("search", "Ben")]).await, ["ben"]);
+    assert_eq!(found(&mut new, &[("last", "ben")]).await, ["ben"]);
+}
+
+#[tokio::test]
+async fn users_of_other_servers_search_only_if_they_are_trusted() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    let others = OtherServers::of(&harness.router);
+    harness.router.trust_policy().set_trust(TrustSettings {
+        senders: vec![jid("partner.example")],
+        ..TrustSettings::default()
+    });
+    for (domain, expected) in [("far.example", "<forbidden "), ("partner.example", "juliet@localhost")] {
+        let query = format!("<query xmlns='jabber:iq:search'>{CAPULETS}</query>");
+        let request = format!("<iq type='set' id='s' from='remy@{domain}/x' to='{SERVICE}'>{query}</iq>");
+        harness.arrives(&request).await;
+        let answer = others.take().pop().expect("an answer").to_xml();
+        assert!(answer.contains(expected), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn people_are_hidden_from_those_whom_they_block() {
+    let harness = Harness::open().await;
+    let [mut juliet, ..] = residents(&harness).await;
+    juliet
+        .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='romeo@localhost'/></block></iq>")
+        .await;
+    let mut romeo = harness.client(ROMEO).await;
+    assert_eq!(search(&mut romeo, CAPULETS).await, ["tybalt@localhost"]);
+    assert!(found(&mut romeo, &[("search", "juliet")]).await.is_empty());
+}
+
+#[tokio::test]
+async fn only_contacts_are_found_if_only_they_may_read_the_vcard() {
+    let vcard = VcardSettings {
+        audience: VcardAudience::Contacts,
+        ..VcardSettings::default()
+    };
+    let harness = Harness::with(Settings {
+        vcard,
+        ..Settings::default()
+    })
+    .await;
+    let [mut juliet, ..] = residents(&harness).await;
+    let mut romeo = harness.client(ROMEO).await;
+    assert!(search(&mut romeo, CAPULETS).await.is_empty());
+    harness.account("ben@localhost").await;
+    assert_eq!(found(&mut romeo, &[("search", "*")]).await, ["romeo"]);
+    juliet
+        .sends("<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
+        .await;
+    assert_eq!(search(&mut romeo, CAPULETS).await, ["juliet@localhost"]);
+}
+
+#[tokio::test]
+async fn strangers_and_guests_cannot_search() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    let mut guest = harness.guest("guest@localhost/x").await;
+    for to in ["localhost", SERVICE] {
+        let answer = ask_at(&mut guest, to, "set", CAPULETS).await.to_xml();
+        assert!(answer.contains("<forbidden "), "{answer}");
+    }
+
+    // The answer would go to another server. So the stranger has the address of a local client here.
+    let mut romeo = harness.client(ROMEO).await;
+    harness
+        .arrives(&format!(
+            "<iq type='set' id='s' from='{ROMEO}' to='localhost'><query xmlns='jabber:iq:search'>{CAPULETS}</query></iq>"
+        ))
+        .await;
+    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    assert!(answer.contains("<forbidden "), "{answer}");
+}
+
+#[tokio::test]
+async fn a_search_needs_a_name_and_can_be_turned_off() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let answer = ask(&mut romeo, "set", "<last/>").await.to_xml();
+    assert!(answer.contains("<not-acceptable "), "{answer}");
+    assert!(harness.router.features().host_features().contains(&"jabber:iq:search"));
+    harness.settings.store(
+        Settings {
+            search: SearchSettings { is_enabled: false },
+            ..Settings::default()
+        }
+        .into(),
+    );
+    for kind in ["get", "set"] {
+        let answer = ask(&mut romeo, kind, CAPULETS).await.to_xml();
+        assert!(answer.contains("<service-unavailable "), "{answer}");
+    }
+    assert!(!harness.router.features().host_features().contains(&"jabber:iq:search"));
+    assert!(harness.router.services().is_local(SERVICE));
+    harness.announce_settings().await;
+    assert!(!harness.router.services().is_local(SERVICE));
+}
+
+testkit::across_nodes![
+    one_field_finds_the_account_name_the_full_name_and_the_email_address,
+    strangers_and_guests_cannot_search,
+];

@@ -1,0 +1,257 @@
+//! Services at domains of their own, such as rooms: stanzas reach them, and service discovery lists them.
+
+use std::sync::Arc;
+
+use im::{PubsubSettings, SearchSettings, Settings};
+use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
+use router::{Context, DomainTaken, Flow, Service, async_trait};
+use testkit::test_router::{Client, Harness, jid};
+use tokio::sync::Semaphore;
+
+const ROMEO: &str = "romeo@localhost/orchard";
+
+/// Sends every stanza back to its sender.
+struct Echo;
+
+#[async_trait]
+impl Service for Echo {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let mut stanza = flow.take_stanza();
+        std::mem::swap(&mut stanza.from, &mut stanza.to);
+        cx.send(stanza).await;
+        Ok(())
+    }
+
+    fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
+        (host == "localhost").then(|| Item {
+            jid: jid(domain),
+            node: None,
+            name: Some("Echo".to_owned()),
+        })
+    }
+}
+
+#[tokio::test]
+async fn the_search_leaves_its_domain_to_another_service_as_long_as_that_wants_it() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let mut ask = async || {
+        harness.announce_settings().await;
+        let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
+        let request = format!("<iq type='get' id='i' to='search.localhost'>{query}</iq>");
+        romeo.sends(&request).await;
+        romeo.next_stanza().expect("an answer").to_xml()
+    };
+    assert!(ask().await.contains("category='directory'"));
+    let registration = harness.router.services().register("search.localhost", Arc::new(Echo));
+    assert!(ask().await.contains("type='get'"), "the echo");
+    drop(registration);
+    assert!(ask().await.contains("category='directory'"));
+}
+
+#[tokio::test]
+async fn a_service_gets_what_is_for_its_domain_while_it_is_registered() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let registration = harness.router.services().register("echo.localhost", Arc::new(Echo));
+    for to in ["echo.localhost", "a@echo.localhost", "a@echo.localhost/b"] {
+        for (name, content) in [("message", "type='chat'"), ("presence", ""), ("iq", "type='set'")] {
+            let body = "<x xmlns='urn:x'/>";
+            romeo
+                .sends(&format!("<{name} {content} id='1' to='{to}'>{body}</{name}>"))
+                .await;
+            romeo.receives(&format!(
+                "<{name} {content} id='1' from='{to}' to='{ROMEO}'>{body}</{name}>"
+            ));
+        }
+    }
+    drop(registration);
+    romeo
+        .sends("<message type='chat' id='2' to='echo.localhost'><body>hi</body></message>")
+        .await;
+    romeo.receives(&format!(
+        "<message type='error' id='2' from='echo.localhost' to='{ROMEO}'><error type='cancel'>\
+         <remote-server-not-found xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
+         <text xml:lang='en' xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'>*</text></error></message>"
+    ));
+}
+
+#[tokio::test]
+async fn a_domain_has_one_service() {
+    let harness = Harness::open().await;
+    let services = harness.router.services();
+    let taken = |domain: &str| DomainTaken(domain.to_owned());
+    assert_eq!(
+        services.register("localhost", Arc::new(Echo)).err(),
+        Some(taken("localhost"))
+    );
+    let first = services
+        .register("echo.localhost", Arc::new(Echo))
+        .expect("the domain is free");
+    assert_eq!(
+        services.register("echo.localhost", Arc::new(Echo)).err(),
+        Some(taken("echo.localhost"))
+    );
+    drop(first);
+    assert!(services.register("echo.localhost", Arc::new(Echo)).is_ok());
+}
+
+#[tokio::test]
+async fn a_host_lists_its_services() {
+    let pubsub = PubsubSettings {
+        service: String::new(),
+        ..PubsubSettings::default()
+    };
+    let harness = Harness::with(Settings {
+        pubsub,
+        search: SearchSettings { is_enabled: false },
+        ..Settings::default()
+    })
+    .await;
+    let mut romeo = harness.client(ROMEO).await;
+    let request = "<iq type='get' id='i' to='localhost'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>";
+    let answer = |items: &str| {
+        format!(
+            "<iq type='result' id='i' from='localhost' to='{ROMEO}'>\
+             <query xmlns='http://jabber.org/protocol/disco#items'>{items}</query></iq>"
+        )
+    };
+    let _registration = harness.router.services().register("echo.localhost", Arc::new(Echo));
+    romeo
+        .asks(request, &answer("<item jid='echo.localhost' name='Echo'/>"))
+        .await;
+    drop(_registration);
+    romeo.asks(request, &answer("")).await;
+}
+
+#[tokio::test]
+async fn presence_of_a_client_reaches_a_service_and_ends_with_the_session() {
+    let harness = Harness::open().await;
+    let (seen, mut presence) = tokio::sync::mpsc::unbounded_channel();
+    let _registration = harness.router.services().register("log.localhost", Arc::new(Log(seen)));
+    let mut romeo = harness.online(ROMEO).await;
+    romeo.sends("<presence to='room@log.localhost/romeo'/>").await;
+    romeo.leaves().await;
+    let to: Jid = jid("room@log.localhost/romeo");
+    for kind in ["available", "unavailable"] {
+        let (recipient, heard) = presence.recv().await.expect("the service hears of it");
+        assert_eq!((recipient, heard), (Some(to.clone()), kind));
+    }
+}
+
+/// A service with a bug.
+struct Broken;
+
+#[async_trait]
+impl Service for Broken {
+    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        panic!("the test wants this panic");
+    }
+}
+
+#[tokio::test]
+async fn a_stanza_whose_handler_panics_is_refused_and_acknowledged() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await.with_acknowledgements();
+    let _registration = harness.router.services().register("broken.localhost", Arc::new(Broken));
+    for handled in 1..=2 {
+        romeo
+            .sends("<message id='1' to='broken.localhost'><no-store xmlns='urn:xmpp:hints'/></message>")
+            .await;
+        let answer = romeo.next_stanza().expect("an error");
+        let error = StanzaError::of(&answer).expect("an error");
+        assert_eq!(error.condition, Condition::InternalServerError);
+        assert_eq!(romeo.handled(), handled);
+    }
+    // One from another server.
+    harness
+        .arrives("<message from='mercutio@verona.lit' to='broken.localhost'><body>hi</body></message>")
+        .await;
+}
+
+/// Like [`Echo`], but handles a stanza with the ID `slow` only when the test allows it.
+struct Slow(Arc<Semaphore>);
+
+#[async_trait]
+impl Service for Slow {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        if flow.stanza.id.as_deref() == Some("slow") {
+            let _turn = self.0.acquire().await.expect("the semaphore is never closed");
+        }
+        Echo.receive(cx, flow).await
+    }
+}
+
+/// Waits for the next stanza, and returns its ID.
+async fn next_id(client: &mut Client) -> String {
+    loop {
+        if let Some(stanza) = client.next_stanza() {
+            return stanza.id.map(|id| id.to_string()).unwrap_or_default();
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_stanza_that_has_to_wait_holds_up_only_later_ones_with_its_recipient() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let turns = Arc::new(Semaphore::new(0));
+    let slow = Arc::new(Slow(turns.clone()));
+    let _registration = harness.router.services().register("slow.localhost", slow);
+    for (id, to) in [
+        ("slow", "a@slow.localhost"),
+        ("next", "a@slow.localhost"),
+        ("hi", "juliet@localhost"),
+    ] {
+        let message = format!("<message id='{id}' to='{to}'><body>hi</body></message>");
+        romeo.sends_at_once(&message).await;
+    }
+    romeo
+        .sends_at_once("<iq type='get' id='ping' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>")
+        .await;
+    assert_eq!(next_id(&mut juliet).await, "hi");
+    assert_eq!(next_id(&mut romeo).await, "ping");
+    assert_eq!(romeo.handled(), 0);
+    turns.add_permits(1);
+    assert_eq!([next_id(&mut romeo).await, next_id(&mut romeo).await], ["slow", "next"]);
+    romeo.session.stanzas_handled().await;
+    romeo.session.pending_acks.all_settled().await;
+    assert_eq!(romeo.handled(), 4);
+}
+
+#[tokio::test]
+async fn a_client_with_many_waiting_stanzas_still_gets_its_own() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut romeo = harness.online(ROMEO).await;
+    let turns = Arc::new(Semaphore::new(0));
+    let slow = Arc::new(Slow(turns.clone()));
+    let _registration = harness.router.services().register("slow.localhost", slow);
+    while !romeo.session.has_too_many_stanzas() {
+        // This must not wait: the client's connection would stand still, and with it whatever these stanzas wait for.
+        romeo
+            .sends_at_once("<message id='slow' to='a@slow.localhost'><body>hi</body></message>")
+            .await;
+    }
+    juliet
+        .sends("<message id='hi' to='romeo@localhost'><body>hi</body></message>")
+        .await;
+    assert_eq!(next_id(&mut romeo).await, "hi");
+    turns.add_permits(1);
+    romeo.session.stanzas_handled().await;
+    assert!(!romeo.session.has_too_many_stanzas());
+}
+
+/// Notes who gets which presence.
+struct Log(tokio::sync::mpsc::UnboundedSender<(Option<Jid>, &'static str)>);
+
+#[async_trait]
+impl Service for Log {
+    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let kind = flow.stanza.kind.type_str().unwrap_or("available");
+        self.0.send((flow.stanza.to.clone(), kind)).expect("the test listens");
+        Ok(())
+    }
+}

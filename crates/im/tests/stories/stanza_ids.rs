@@ -1,0 +1,83 @@
+//! XEP-0359: a stored message has one id, however often and on whatever way its recipient gets it. The harness checks in every
+//! story that it is the id of the message's row in the log, and that nothing else has one.
+
+use im::Settings;
+use storage::LogId;
+use testkit::test_router::{Client, Harness};
+
+use crate::offline::{JULIET, ROMEO, says};
+
+/// The body and the id of the next message.
+fn message(client: &mut Client) -> (String, Option<LogId>) {
+    loop {
+        let stanza = client.next_stanza().expect("a message");
+        if let Some(body) = stanza.find("body", protocol::ns::CLIENT) {
+            return (body.text(), client.stanza_id());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_message_has_the_same_id_live_and_whenever_it_comes_again() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut juliet = harness.online(JULIET).await;
+    says(&mut romeo, "juliet@localhost", "live").await;
+    let live = message(&mut juliet);
+    assert!(live.1.is_some());
+    juliet.drop_connection().await;
+    says(&mut romeo, "juliet@localhost", "offline").await;
+    let mut offline = None;
+    for _ in 0..2 {
+        let mut juliet = harness.client(JULIET).await;
+        juliet.sends("<presence/>").await;
+        assert_eq!(message(&mut juliet), live);
+        let second = message(&mut juliet);
+        assert!(second.1 > live.1, "ids sort by time");
+        assert_eq!(*offline.get_or_insert_with(|| second.clone()), second);
+        juliet.drop_connection().await;
+    }
+}
+
+#[tokio::test]
+async fn all_clients_of_an_account_get_the_same_id() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut balcony = harness.online(JULIET).await;
+    let mut chamber = harness.online("juliet@localhost/chamber").await;
+    says(&mut romeo, "juliet@localhost", "to both").await;
+    assert_eq!(message(&mut balcony), message(&mut chamber));
+}
+
+#[tokio::test]
+async fn a_message_that_is_not_stored_has_no_id() {
+    let mut settings = Settings::default();
+    settings.archive.is_enabled = false;
+    let harness = Harness::with(settings).await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    says(&mut romeo, "juliet@localhost", "nobody was promised anything").await;
+    assert_eq!(message(&mut juliet).1, None);
+    let mut romeo = romeo.with_acknowledgements();
+    romeo
+        .sends("<message to='juliet@localhost'><body>hi</body><no-store xmlns='urn:xmpp:hints'/></message>")
+        .await;
+    assert_eq!(message(&mut juliet).1, None);
+}
+
+#[tokio::test]
+async fn accounts_announce_their_ids() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    romeo
+        .sends("<iq type='get' id='d' to='romeo@localhost'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>")
+        .await;
+    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    assert!(answer.contains("<feature var='urn:xmpp:sid:0'/>"), "{answer}");
+}
+
+testkit::across_nodes![
+    a_message_has_the_same_id_live_and_whenever_it_comes_again,
+    all_clients_of_an_account_get_the_same_id,
+    a_message_that_is_not_stored_has_no_id,
+];

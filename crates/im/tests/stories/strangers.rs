@@ -1,0 +1,214 @@
+//! To strangers, an existing account looks as if it did not exist. This prevents address harvesting and leaks of
+//! presence.
+
+use im::{Settings, VcardAudience, VcardSettings};
+use testkit::test_router::Harness;
+
+#[tokio::test]
+async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
+    let vcard = VcardSettings {
+        audience: VcardAudience::Contacts,
+        ..VcardSettings::default()
+    };
+    let harness = Harness::with(Settings {
+        vcard,
+        ..Settings::default()
+    })
+    .await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    juliet
+        .sends("<iq type='set' id='v'><vCard xmlns='vcard-temp'><FN>Juliet</FN></vCard></iq>")
+        .await;
+    juliet.skips();
+    harness.account("paris@localhost").await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    for payload in [
+        "<query xmlns='http://jabber.org/protocol/disco#info'/>",
+        "<query xmlns='http://jabber.org/protocol/disco#info' node='x'/>",
+        "<query xmlns='http://jabber.org/protocol/disco#items'/>",
+        "<query xmlns='http://jabber.org/protocol/disco#items' node='x'/>",
+        "<vCard xmlns='vcard-temp'/>",
+        "<query xmlns='jabber:iq:last'/>",
+        "<query xmlns='jabber:iq:version'/>",
+        "<query xmlns='jabber:iq:roster'/>",
+        "<query xmlns='jabber:iq:private'><a xmlns='urn:a'/></query>",
+        "<query xmlns='jabber:iq:register'/>",
+        "<blocklist xmlns='urn:xmpp:blocking'/>",
+        "<ping xmlns='urn:xmpp:ping'/>",
+        "<time xmlns='urn:xmpp:time'/>",
+        "<pubsub xmlns='http://jabber.org/protocol/pubsub'><items node='urn:xmpp:vcard4'/></pubsub>",
+        "<pubsub xmlns='http://jabber.org/protocol/pubsub'><publish node='urn:xmpp:vcard4'><item/></publish></pubsub>",
+        "<pubsub xmlns='http://jabber.org/protocol/pubsub'>\
+         <subscribe node='urn:xmpp:vcard4' jid='tybalt@localhost'/></pubsub>",
+        "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><delete node='urn:xmpp:vcard4'/></pubsub>",
+        "<anything xmlns='urn:x'/>",
+    ] {
+        for kind in ["get", "set"] {
+            let mut answers = Vec::new();
+            for account in ["juliet", "paris", "nobody"] {
+                tybalt
+                    .sends(&format!(
+                        "<iq type='{kind}' id='q' to='{account}@localhost'>{payload}</iq>"
+                    ))
+                    .await;
+                answers.push(
+                    tybalt
+                        .next_stanza()
+                        .map(|stanza| stanza.to_xml().replace(account, "X"))
+                        .unwrap_or_default(),
+                );
+                tybalt.receives_nothing();
+            }
+            // XEP-0030 §8: only a list of items is answered, and it is empty.
+            let is_answered = kind == "get" && payload.contains("disco#items");
+            let expected = if is_answered {
+                format!("type='result'>{payload}</iq>")
+            } else {
+                "type='error'".to_owned()
+            };
+            assert!(answers[0].contains(&expected), "{kind} {payload}: {answers:?}");
+            assert!(
+                answers.iter().all(|answer| *answer == answers[0]),
+                "{kind} {payload}: {answers:#?}"
+            );
+        }
+    }
+    juliet.receives_nothing();
+}
+
+/// RFC 6121 §8.5.3.1: whoever guesses a resource learns nothing. A client that has written to somebody can be asked.
+#[tokio::test]
+async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
+    let request = "<iq type='get' id='q' to='juliet@localhost/balcony'><query xmlns='jabber:iq:version'/></iq>";
+    for (written, is_answered) in [
+        (&[][..], false),
+        (&["<message type='chat' to='tybalt@example.net'/>"], true),
+        (&["<message to='tybalt@example.net/street'/>"], true),
+        (&["<presence to='tybalt@example.net'/>"], true),
+        (
+            &[
+                "<presence to='tybalt@example.net'/>",
+                "<presence type='unavailable' to='tybalt@example.net'/>",
+            ],
+            false,
+        ),
+        // These do not tell the resource.
+        (
+            &["<iq type='get' id='v' to='tybalt@example.net'><vCard xmlns='vcard-temp'/></iq>"],
+            false,
+        ),
+        (
+            &["<message type='chat' to='paris@localhost'><body>hi</body></message>"],
+            false,
+        ),
+    ] {
+        let harness = Harness::open().await;
+        let mut tybalt = harness.online("tybalt@example.net/street").await;
+        let mut chamber = harness.online("juliet@localhost/chamber").await;
+        let mut juliet = harness.online("juliet@localhost/balcony").await;
+        for stanza in written {
+            juliet.sends(stanza).await;
+        }
+        for client in [&mut tybalt, &mut juliet, &mut chamber] {
+            client.skips();
+        }
+        tybalt.sends(request).await;
+        assert_eq!(juliet.next_stanza().is_some(), is_answered, "{written:?}");
+        let mut answers = Vec::new();
+        if !is_answered {
+            answers.push(tybalt.next_stanza().expect("an error").to_xml());
+        }
+        // Her other client has not written to him, and looks like one that is not there.
+        for resource in ["chamber", "nowhere"] {
+            tybalt.sends(&request.replace("balcony", resource)).await;
+            let answer = tybalt.next_stanza().expect("an error").to_xml();
+            answers.push(answer.replace(resource, "balcony"));
+        }
+        assert!(answers[0].contains("<service-unavailable "), "{answers:?}");
+        assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:#?}");
+        chamber.receives_nothing();
+    }
+}
+
+#[tokio::test]
+async fn people_in_a_room_of_another_server_can_ask_each_other() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let request = "<iq type='get' id='q' from='ball@elsewhere.example/tybalt' to='juliet@localhost/balcony'>\
+                   <query xmlns='jabber:iq:version'/></iq>";
+    harness.arrives(request).await;
+    juliet.receives_nothing();
+    juliet.sends("<presence to='ball@elsewhere.example/juliet'/>").await;
+    juliet.skips();
+    harness.arrives(request).await;
+    juliet.receives(request);
+}
+
+#[tokio::test]
+async fn presence_errors_do_not_reveal_whether_an_account_exists() {
+    let harness = Harness::open().await;
+    harness.account("paris@localhost").await;
+    let _juliet = harness.online("juliet@localhost/balcony").await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    for kind in [
+        "",
+        "type='unavailable'",
+        "type='probe'",
+        "type='unsubscribe'",
+        "type='subscribed'",
+        "type='unsubscribed'",
+    ] {
+        let mut answers = Vec::new();
+        for account in ["juliet", "paris", "nobody"] {
+            for resource in ["", "/x"] {
+                tybalt
+                    .sends(&format!("<presence {kind} to='{account}@localhost{resource}'/>"))
+                    .await;
+            }
+            let received: Vec<String> = std::iter::from_fn(|| tybalt.next_stanza())
+                .map(|stanza| stanza.to_xml().replace(account, "X"))
+                .filter(|xml| !xml.contains("jabber:iq:roster"))
+                .collect();
+            answers.push(received);
+        }
+        assert_eq!(answers[0], answers[1], "{kind}");
+        assert_eq!(answers[0], answers[2], "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_is_never_answered_with_an_error() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    let error = "<error type='cancel'><gone xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
+    for to in [
+        "juliet@localhost",
+        "juliet@localhost/x",
+        "nobody@localhost",
+        "localhost",
+        "elsewhere.example",
+        "a@elsewhere.example/b",
+    ] {
+        for kind in ["message", "presence", "iq"] {
+            tybalt
+                .sends(&format!("<{kind} type='error' id='e' to='{to}'>{error}</{kind}>"))
+                .await;
+        }
+        tybalt.sends(&format!("<iq type='result' id='e' to='{to}'/>")).await;
+        // These need no answer either.
+        for xml in ["<message type='headline'", "<presence type='unavailable'"] {
+            tybalt.sends(&format!("{xml} id='e' to='{to}'/>")).await;
+        }
+        tybalt.receives_nothing();
+    }
+    juliet.skips();
+    juliet.receives_nothing();
+}
+
+testkit::across_nodes![
+    answers_to_iqs_do_not_reveal_whether_an_account_exists,
+    requests_of_a_stranger_reach_only_a_client_that_has_written_to_them,
+    presence_errors_do_not_reveal_whether_an_account_exists,
+    an_error_is_never_answered_with_an_error,
+];

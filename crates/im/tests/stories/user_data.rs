@@ -1,0 +1,252 @@
+//! Data stored for accounts: XEP-0049 (Private XML Storage) and XEP-0054 (vcard-temp).
+
+use im::{PrivateSettings, Settings, VcardAudience, VcardSettings};
+use protocol::Condition;
+use testkit::{refusals::refused, test_router::Harness};
+
+const ROMEO: &str = "romeo@localhost/orchard";
+const CARD: &str = "<vCard xmlns='vcard-temp'><FN>Romeo &amp; co</FN><N><FAMILY>Montague</FAMILY></N></vCard>";
+
+fn result(payload: &str, from: &str) -> String {
+    format!("<iq type='result' id='q' {from} to='{ROMEO}'>{payload}</iq>")
+}
+
+#[tokio::test]
+async fn a_vcard_is_returned_as_it_was_stored() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let get = "<iq type='get' id='q'><vCard xmlns='vcard-temp'/></iq>";
+    romeo.asks(get, &result("<vCard xmlns='vcard-temp'/>", "")).await;
+    romeo
+        .asks(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
+        .await;
+    romeo.asks(get, &result(CARD, "")).await;
+    romeo
+        .asks(
+            "<iq type='get' id='q' to='romeo@localhost'><vCard xmlns='vcard-temp'/></iq>",
+            &result(CARD, "from='romeo@localhost'"),
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn a_vcard_above_the_size_limit_is_refused_and_the_old_one_stays() {
+    let vcard = VcardSettings {
+        max_bytes: 200,
+        ..VcardSettings::default()
+    };
+    let harness = Harness::with(Settings {
+        vcard,
+        ..Settings::default()
+    })
+    .await;
+    let mut romeo = harness.client(ROMEO).await;
+    romeo
+        .asks(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
+        .await;
+    let large = format!(
+        "<iq type='set' id='q'><vCard xmlns='vcard-temp'><PHOTO>{}</PHOTO></vCard></iq>",
+        "A".repeat(200)
+    );
+    assert_eq!(refused(&mut romeo, &large).await, Condition::NotAcceptable);
+    romeo
+        .asks(
+            "<iq type='get' id='q'><vCard xmlns='vcard-temp'/></iq>",
+            &result(CARD, ""),
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn vcards_are_visible_only_to_contacts_if_configured() {
+    let vcard = VcardSettings {
+        audience: VcardAudience::Contacts,
+        ..VcardSettings::default()
+    };
+    let harness = Harness::with(Settings {
+        vcard,
+        ..Settings::default()
+    })
+    .await;
+    let mut juliet = harness.client("juliet@localhost/balcony").await;
+    juliet.sends(&format!("<iq type='set' id='q'>{CARD}</iq>")).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let ask = |to: &str| format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
+    let unavailable = |from: &str| {
+        format!(
+            "<iq type='error' id='q' from='{from}' to='{ROMEO}'><error type='cancel'>\
+             <service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error></iq>"
+        )
+    };
+    // The reply does not reveal whether the account exists.
+    for to in ["juliet@localhost", "nobody@localhost"] {
+        romeo.asks(&ask(to), &unavailable(to)).await;
+        assert_eq!(
+            refused(&mut romeo, &format!("<iq type='set' id='q' to='{to}'>{CARD}</iq>")).await,
+            Condition::Forbidden
+        );
+    }
+    juliet
+        .sends("<iq type='set' id='s'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
+        .await;
+    romeo
+        .asks(&ask("juliet@localhost"), &result(CARD, "from='juliet@localhost'"))
+        .await;
+    assert_eq!(
+        refused(
+            &mut romeo,
+            &format!("<iq type='set' id='q' to='juliet@localhost'>{CARD}</iq>")
+        )
+        .await,
+        Condition::Forbidden
+    );
+
+    let mut tybalt = harness.client("tybalt@localhost/street").await;
+    tybalt
+        .sends("<iq type='set' id='s'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
+        .await;
+    romeo
+        .asks(&ask("tybalt@localhost"), &unavailable("tybalt@localhost"))
+        .await;
+}
+
+#[tokio::test]
+async fn vcards_are_visible_to_everybody_and_changed_only_by_their_owner() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.client("juliet@localhost/balcony").await;
+    juliet.sends(&format!("<iq type='set' id='q'>{CARD}</iq>")).await;
+    harness.account("paris@localhost").await;
+    let mut romeo = harness.client(ROMEO).await;
+    // An account without a vCard looks as if it did not exist.
+    for to in ["paris@localhost", "nobody@localhost"] {
+        let get = format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
+        assert_eq!(refused(&mut romeo, &get).await, Condition::ServiceUnavailable, "{get}");
+    }
+    for to in ["juliet@localhost", "paris@localhost", "nobody@localhost"] {
+        let set = format!("<iq type='set' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
+        assert_eq!(refused(&mut romeo, &set).await, Condition::Forbidden, "{set}");
+    }
+    romeo
+        .asks(
+            "<iq type='get' id='q' to='juliet@localhost'><vCard xmlns='vcard-temp'/></iq>",
+            &result(CARD, "from='juliet@localhost'"),
+        )
+        .await;
+    juliet.skips();
+    juliet.receives_nothing();
+}
+
+fn private(kind: &str, inside: &str) -> String {
+    format!("<iq type='{kind}' id='q'><query xmlns='jabber:iq:private'>{inside}</query></iq>")
+}
+
+#[tokio::test]
+async fn private_xml_is_stored_by_element_name_and_namespace() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let stored = "<storage xmlns='storage:bookmarks'><conference jid='a@b' name='&lt;&apos;&gt;'/></storage>";
+    let other = "<storage xmlns='urn:other'>text</storage>";
+    let nothing = "<storage xmlns='storage:bookmarks'/>";
+    let answer = |inside: &str| result(&format!("<query xmlns='jabber:iq:private'>{inside}</query>"), "");
+    romeo.asks(&private("get", nothing), &answer(nothing)).await;
+    romeo
+        .asks(&private("set", &format!("{stored}{other}")), &result("", ""))
+        .await;
+    romeo.asks(&private("get", nothing), &answer(stored)).await;
+    romeo
+        .asks(&private("get", "<storage xmlns='urn:other'/>"), &answer(other))
+        .await;
+    romeo.asks(&private("set", nothing), &result("", "")).await;
+    romeo.asks(&private("get", nothing), &answer(nothing)).await;
+}
+
+#[tokio::test]
+async fn invalid_private_xml_is_refused() {
+    let harness = Harness::with(Settings {
+        private: PrivateSettings { max_bytes: 100 },
+        ..Settings::default()
+    })
+    .await;
+    let mut romeo = harness.client(ROMEO).await;
+    for (kind, inside, condition) in [
+        ("get", "", "bad-request"),
+        ("get", "<a xmlns='urn:a'/><b xmlns='urn:b'/>", "bad-request"),
+        ("set", "", "not-acceptable"),
+        ("set", "<a/>", "not-acceptable"),
+        ("set", "<a xmlns='jabber:client'/>", "not-acceptable"),
+        ("set", "<a xmlns=''/>", "not-acceptable"),
+    ] {
+        assert_eq!(
+            refused(&mut romeo, &private(kind, inside)).await.as_str(),
+            condition,
+            "{kind} {inside}"
+        );
+    }
+    let sixty = "x".repeat(40);
+    romeo
+        .asks(
+            &private("set", &format!("<a xmlns='urn:a'>{sixty}</a>")),
+            &result("", ""),
+        )
+        .await;
+    assert_eq!(
+        refused(&mut romeo, &private("set", &format!("<b xmlns='urn:b'>{sixty}</b>"))).await,
+        Condition::ResourceConstraint
+    );
+    romeo
+        .asks(
+            &private("set", &format!("<a xmlns='urn:a'>{sixty}!</a>")),
+            &result("", ""),
+        )
+        .await;
+    // Of several elements, all are stored or none.
+    assert_eq!(
+        refused(
+            &mut romeo,
+            &private("set", &format!("<c xmlns='urn:c'>text</c><d xmlns='urn:d'>{sixty}</d>"))
+        )
+        .await,
+        Condition::ResourceConstraint
+    );
+    let nothing = "<c xmlns='urn:c'/>";
+    romeo
+        .asks(
+            &private("get", nothing),
+            &result(&format!("<query xmlns='jabber:iq:private'>{nothing}</query>"), ""),
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn private_xml_of_other_accounts_is_inaccessible() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.client(ROMEO).await;
+    for to in ["juliet@localhost", "nobody@localhost"] {
+        for (kind, condition) in [("get", "service-unavailable"), ("set", "forbidden")] {
+            let request = format!(
+                "<iq type='{kind}' id='q' to='{to}'><query xmlns='jabber:iq:private'><a xmlns='urn:a'/></query></iq>"
+            );
+            assert_eq!(refused(&mut romeo, &request).await.as_str(), condition, "{request}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn anonymous_users_cannot_store_data() {
+    let harness = Harness::open().await;
+    let mut guest = harness.guest("guest@localhost/x").await;
+    for request in [
+        private("set", "<a xmlns='urn:a'/>"),
+        private("get", "<a xmlns='urn:a'/>"),
+        format!("<iq type='set' id='q'>{CARD}</iq>"),
+        "<iq type='set' id='q'><block xmlns='urn:xmpp:blocking'><item jid='a@b'/></block></iq>".to_owned(),
+    ] {
+        assert_eq!(refused(&mut guest, &request).await, Condition::NotAllowed, "{request}");
+    }
+}
+
+testkit::across_nodes![
+    vcards_are_visible_only_to_contacts_if_configured,
+    vcards_are_visible_to_everybody_and_changed_only_by_their_owner,
+];
