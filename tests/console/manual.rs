@@ -40,7 +40,10 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
     let mut chapters = BTreeSet::new();
     for (path, page) in &pages {
         let has_chapter = links(page, "/manual/").any(|link| link != "/manual/index.html");
-        ensure!(has_chapter, "{path} has no chapter: see crates/console/src/manual.rs");
+        ensure!(
+            has_chapter,
+            "{path} has no chapter: see crates/admin/console/src/manual.rs"
+        );
         chapters.extend(links(page, "/manual/"));
     }
     for link in chapters {

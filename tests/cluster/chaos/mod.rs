@@ -1,5 +1,5 @@
 //! Runs the workload and guarantee checker of the `sim` crate against three real nodes and PostgreSQL with a
-//! synchronous standby. See `crates/sim/README.md`.
+//! synchronous standby. See `crates/dev/sim/README.md`.
 
 mod deployment;
 
@@ -39,7 +39,7 @@ async fn only_known_defects_appear_under_random_faults() -> Result<()> {
     .await
 }
 
-/// The defects that `crates/sim/README.md` lists, except for message loss. Remove an entry together with its cause.
+/// The defects that `crates/dev/sim/README.md` lists, except for message loss. Remove an entry together with its cause.
 fn is_known_defect(violation: &Violation) -> bool {
     match violation.anomaly {
         Anomaly::ReorderedSenders => true,

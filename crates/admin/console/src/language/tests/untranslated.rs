@@ -1,0 +1,129 @@
+//! Tests that no page shows a text that is not translated.
+
+use super::sources::{files, is_translated, literal};
+
+/// Texts that are not translated: names, and examples of input.
+const NAMES: [&str; 13] = [
+    "ACME",
+    "Hearth",
+    "alice@example.org",
+    "romeo@example.org, juliet@example.org",
+    "account.lock",
+    "chat.example.org",
+    "gateway.example.org",
+    "/opt/openfire",
+    "private",
+    "backup",
+    "c2s",
+    "-----BEGIN CERTIFICATE-----",
+    "-----BEGIN PRIVATE KEY-----",
+];
+
+/// HTML attributes whose values users read.
+const READABLE_ATTRIBUTES: [&str; 5] = ["aria-label", "placeholder", "title", "alt", "data-label"];
+
+/// Code before strings that users do not read: reasons for developers, and constants for protocols. A constant for users
+/// is a `Label`.
+const UNREAD: [&str; 3] = ["expect(", "reason =", ": &str ="];
+
+#[test]
+fn templates_have_no_untranslated_text() {
+    for (file, html) in files("web/templates", "html") {
+        let mut texts = untranslated_texts(&html);
+        // The title of a page ends with a name.
+        texts.retain(|text| !NAMES.contains(&text.trim_start_matches(['–', '@', ' '])));
+        assert!(texts.is_empty(), "{file} shows {texts:?}");
+    }
+}
+
+#[test]
+fn source_files_have_no_untranslated_sentence() {
+    let mut found = Vec::new();
+    for (file, code) in files("crates/admin/console/src", "rs") {
+        let strings = strings(&code).into_iter();
+        let shown = strings.filter(|(before, text)| is_sentence(text) && !is_translated(before) && !is_unread(before));
+        found.extend(shown.map(|(_, text)| format!("{file}: {text}")));
+    }
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+/// Whether a text has at least two words in lower case.
+fn is_sentence(text: &str) -> bool {
+    let is_word = |word: &&str| {
+        let letters = word.trim_end_matches(['.', ',', ':', ';']);
+        letters.contains(char::is_lowercase) && letters.chars().all(char::is_alphabetic)
+    };
+    text.split(' ').filter(is_word).count() > 1
+}
+
+fn is_unread(before: &str) -> bool {
+    let statement = before.rsplit([';', '{', '}']).next().unwrap_or_default();
+    statement.contains("tracing::") || UNREAD.iter().any(|code| before.trim_end().ends_with(code))
+}
+
+/// All strings of a Rust file, each with the code before it.
+fn strings(code: &str) -> Vec<(&str, String)> {
+    let (mut found, mut at) = (Vec::new(), 0);
+    while let Some(next) = code[at..].find(['"', '/', '\'']) {
+        let (here, rest) = (at + next, &code[at + next..]);
+        at = if rest.starts_with('"') && code[..here].ends_with("r#") {
+            here + rest.find("\"#").unwrap_or(rest.len() - 1) + 2
+        } else if rest.starts_with("//") {
+            here + rest.find('\n').unwrap_or(rest.len())
+        } else if rest.starts_with("'\"'") {
+            here + 3
+        } else if let Some(string) = rest.strip_prefix('"') {
+            let (text, behind) = literal(string);
+            found.push((&code[..here], text));
+            code.len() - behind.len()
+        } else {
+            here + 1
+        };
+    }
+    found
+}
+
+/// Texts in a template outside of expressions, which are therefore not translated.
+fn untranslated_texts(template: &str) -> Vec<String> {
+    let mut html = String::new();
+    let mut rest = template;
+    while let Some((before, behind)) = rest.split_once('{') {
+        html += before;
+        let end = match behind.chars().next() {
+            Some('{') => "}}",
+            Some('%') => "%}",
+            Some('#') => "#}",
+            _ => panic!("a brace of its own: {behind}"),
+        };
+        rest = after_expression(&behind[1..], end);
+    }
+    html += rest;
+    let (mut words, mut is_code) = (Vec::new(), false);
+    for part in html.split('<') {
+        let (tag, text) = part.split_once('>').unwrap_or(("", part));
+        let name = tag.split(' ').next().unwrap_or_default();
+        is_code = (is_code && name != "/code") || name == "code";
+        let read = READABLE_ATTRIBUTES.iter().filter_map(|attribute| {
+            let (_, value) = tag.split_once(&format!(" {attribute}=\""))?;
+            Some(value.split('"').next().unwrap_or_default())
+        });
+        words.extend(read.map(str::to_owned));
+        if !is_code && name != "!doctype" {
+            words.push(text.trim().to_owned());
+        }
+    }
+    words.retain(|text| text.contains(char::is_alphabetic));
+    words
+}
+
+/// The text after an expression. Strings in the expression may contain anything.
+fn after_expression<'a>(text: &'a str, end: &str) -> &'a str {
+    let mut rest = text;
+    loop {
+        let (quote, stop) = (rest.find('"'), rest.find(end).expect("an expression has an end"));
+        match quote {
+            Some(quote) if quote < stop => rest = literal(&rest[quote + 1..]).1,
+            _ => return &rest[stop + end.len()..],
+        }
+    }
+}

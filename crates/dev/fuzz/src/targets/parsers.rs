@@ -1,0 +1,108 @@
+//! The parsers of `protocol`, on any bytes.
+
+#[path = "../../../../protocol/tests/stream/oracle.rs"]
+mod oracle;
+
+use protocol::{
+    Child, Jid, ns,
+    stream::{Frame, Limits, Tokenizer, document, is_too_complex, tree},
+};
+
+const OPEN: &[u8] =
+    b"<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams' xmlns:a='urn:a'>";
+
+const SMALL: Limits = Limits {
+    stanza_bytes: 200,
+    skipped_bytes: 300,
+    depth: 3,
+    nodes: 8,
+    attributes: 4,
+    namespaces: 2,
+    name_bytes: 12,
+};
+
+/// The tokenizer. The first byte chooses the limits, and the size of the chunks.
+///
+/// Rules: the borders of chunks do not matter, and the limits hold, also for the output. Returns whether there was more
+/// than a header.
+pub(crate) fn tokenizer(input: &[u8]) -> bool {
+    let Some((&control, bytes)) = input.split_first() else {
+        return false;
+    };
+    let (limits, content_ns) = match control & 3 {
+        0 => (Limits::before_authentication(), ns::CLIENT),
+        1 => (Limits::client(), ns::CLIENT),
+        2 => (Limits::server(), ns::SERVER),
+        _ => (SMALL, ns::CLIENT),
+    };
+    let whole = read(bytes, bytes.len().max(1), content_ns, limits);
+    let parts = read(bytes, usize::from(control >> 2) + 1, content_ns, limits);
+    assert_eq!(whole, parts);
+    let _ = document(bytes, content_ns, limits);
+    let _ = tree::parse_within(bytes, "", limits);
+    whole.len() > 1
+}
+
+fn read(bytes: &[u8], chunk: usize, content_ns: &'static str, limits: Limits) -> Vec<String> {
+    let mut tokenizer = Tokenizer::new(content_ns, limits);
+    let mut seen = Vec::new();
+    for mut input in bytes.chunks(chunk) {
+        loop {
+            match tokenizer.next(&mut input) {
+                Ok(Some(frame)) => {
+                    check(&frame, limits);
+                    seen.push(format!("{frame:?}"));
+                }
+                Ok(None) => break,
+                Err(error) => seen.push(format!("{:?}", error.condition)),
+            }
+        }
+        assert!(input.is_empty());
+    }
+    seen
+}
+
+fn check(frame: &Frame, limits: Limits) {
+    if let Frame::Stanza(stanza) = frame {
+        assert!(stanza.children.len() < limits.nodes);
+        assert!(!is_too_complex(stanza));
+        for child in &stanza.children {
+            let element = child.to_element();
+            assert_eq!(child.text(), element.own_text());
+            assert_eq!(Child::from_element(&element), *child);
+        }
+    }
+}
+
+/// The tokenizer and rxml, an independent strict parser. If the first byte is odd, the stream header is given.
+///
+/// Rule: rxml understands accepted streams in the same way, and our output too. Returns whether there was more than a
+/// header.
+pub(crate) fn agreement(input: &[u8]) -> bool {
+    let Some((control, bytes)) = input.split_first() else {
+        return false;
+    };
+    let stream = [if control & 1 == 1 { OPEN } else { b"" }, bytes].concat();
+    oracle::check(&stream);
+    oracle::run_tokenizer(&stream, stream.len()).frames.len() > 1
+}
+
+/// JIDs.
+///
+/// Rules: normalising twice changes nothing, and a JID equals the one made from its parts. Returns whether it is valid.
+pub(crate) fn jid(input: &[u8]) -> bool {
+    let Ok(jid) = String::from_utf8_lossy(input).parse::<Jid>() else {
+        return false;
+    };
+    assert_eq!(jid.as_str().parse::<Jid>().as_ref(), Ok(&jid));
+    let from_parts = Jid::from_parts(jid.local(), jid.domain(), jid.resource());
+    assert_eq!(from_parts.as_ref(), Ok(&jid));
+    assert_eq!(jid.to_bare().as_str(), jid.bare_str());
+    assert!(jid.to_bare().is_bare());
+    assert_eq!(jid.to_domain().as_str(), jid.domain());
+    assert!(jid.domain().ends_with(jid.registrable_domain()));
+    if let Some(resource) = jid.resource() {
+        assert_eq!(jid.to_bare().with_resource(resource).as_ref(), Ok(&jid));
+    }
+    true
+}

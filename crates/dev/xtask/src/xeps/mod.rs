@@ -1,0 +1,191 @@
+//! `cargo xtask xeps` lists the XEPs that the server implements: on a page of the manual, and in a DOAP file. From that
+//! file, xmpp.org makes its list of servers (XEP-0453).
+//!
+//! The source code declares each XEP as `Xep(number, "version")`: features in `Feature::xeps`, and crates for everything
+//! else in a constant `XEPS`.
+
+mod names;
+mod render;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+
+use crate::command;
+use crate::sources;
+use names::{FOR_CLIENTS, NAMES, NOTES, Status};
+
+const PAGE: &str = "web/manual/src/reference/xeps.md";
+const DOAP: &str = "crates/server/hearth/hearth.doap";
+
+/// A XEP in the list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Listed {
+    number: u16,
+    name: &'static str,
+    /// None if it needs nothing from the server.
+    version: Option<String>,
+    /// First release that supports it.
+    since: String,
+    status: Status,
+    note: &'static str,
+}
+
+/// A file with the list, as it is and as it should be.
+struct Generated {
+    path: &'static str,
+    current: String,
+    wanted: String,
+}
+
+/// Writes the list to both files; false if the source code has mistakes, which are printed.
+pub(crate) fn write() -> Result<bool> {
+    let (files, mistakes) = generate()?;
+    for mistake in &mistakes {
+        eprintln!("{mistake}");
+    }
+    if !mistakes.is_empty() {
+        return Ok(false);
+    }
+    for file in files.iter().filter(|file| file.current != file.wanted) {
+        std::fs::write(command::root().join(file.path), &file.wanted)
+            .with_context(|| format!("cannot write {}", file.path))?;
+        println!("{} updated", file.path);
+    }
+    Ok(true)
+}
+
+/// Mistakes in the source code, and files that are out of date, one line each.
+pub(crate) fn violations() -> Result<Vec<String>> {
+    let (files, mut violations) = generate()?;
+    let outdated = files.iter().filter(|file| file.current != file.wanted);
+    violations.extend(outdated.map(|file| format!("{}: out of date; run `cargo xtask xeps`", file.path)));
+    Ok(violations)
+}
+
+fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
+    // The files are missing before the first run.
+    let read = |path: &str| std::fs::read_to_string(command::root().join(path)).unwrap_or_default();
+    let doap = read(DOAP);
+    let mut declared = Vec::new();
+    for (file, source) in sources::rust_files("crates/*/src/*.rs")? {
+        declared.extend(declarations(&source).map(|(number, version)| (number, version.to_owned(), file.clone())));
+    }
+    let (listed, mistakes) = list(&declared, &render::releases(&doap));
+    let files = vec![
+        Generated {
+            path: PAGE,
+            wanted: render::page(&listed),
+            current: read(PAGE),
+        },
+        Generated {
+            path: DOAP,
+            wanted: render::doap(&listed),
+            current: doap,
+        },
+    ];
+    Ok((files, mistakes))
+}
+
+/// XEPs that a source file declares, with their versions.
+fn declarations(source: &str) -> impl Iterator<Item = (u16, &str)> {
+    const START: &str = "Xep(";
+    let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
+    let places = code.flat_map(|line| line.match_indices(START).map(move |(at, _)| &line[at + START.len()..]));
+    places.filter_map(declaration)
+}
+
+fn declaration(arguments: &str) -> Option<(u16, &str)> {
+    let (number, rest) = arguments.split_once(", \"")?;
+    let (version, _) = rest.split_once("\")")?;
+    Some((number.parse().ok()?, version))
+}
+
+/// Sorts the declared XEPs and adds those for clients. `releases` has the first release of XEPs that were listed before;
+/// others are new in the present one. Also returns the mistakes, one line each.
+fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<Listed>, Vec<String>) {
+    let mut versions: BTreeMap<u16, Option<String>> = FOR_CLIENTS.iter().map(|number| (*number, None)).collect();
+    let mut mistakes = Vec::new();
+    for (number, version, file) in declared {
+        let before = versions.insert(*number, Some(version.clone())).flatten();
+        if let Some(other) = before.filter(|other| other != version) {
+            mistakes.push(format!(
+                "{file}: XEP-{number:04} is {version} here, and {other} elsewhere"
+            ));
+        }
+    }
+    let mut listed = Vec::new();
+    for (number, version) in versions {
+        let Some(&(_, name)) = NAMES.iter().find(|(known, _)| *known == number) else {
+            mistakes.push(format!(
+                "crates/dev/xtask/src/xeps/names.rs: XEP-{number:04} has no name"
+            ));
+            continue;
+        };
+        let note = NOTES.iter().find(|(known, _, _)| *known == number);
+        let (status, note) = match note {
+            Some((_, status, note)) => (*status, *note),
+            None if version.is_none() => (Status::Complete, "Needs nothing from the server."),
+            None => (Status::Complete, ""),
+        };
+        let since = releases.get(&number).map_or(env!("CARGO_PKG_VERSION"), String::as_str);
+        listed.push(Listed {
+            number,
+            name,
+            version,
+            since: since.to_owned(),
+            status,
+            note,
+        });
+    }
+    (listed, mistakes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn declared(xeps: &[(u16, &str)]) -> Vec<(u16, String, String)> {
+        let file = || "a.rs".to_owned();
+        let xeps = xeps.iter();
+        xeps.map(|(number, version)| (*number, (*version).to_owned(), file()))
+            .collect()
+    }
+
+    #[test]
+    fn declarations_are_found_in_code_but_not_in_comments() {
+        let source = "/// `Xep(1, \"1.0\")`\npub struct Xep(pub u16, pub &'static str);\n\
+                      fn xeps() { &[Xep(30, \"2.5.0\"), Xep(128, \"1.0.1\")] }\n";
+        let found: Vec<_> = declarations(source).collect();
+        assert_eq!(found, [(30, "2.5.0"), (128, "1.0.1")]);
+    }
+
+    #[test]
+    fn a_release_is_kept_and_new_xeps_belong_to_the_present_one() {
+        let releases = BTreeMap::from([(30, "0.0.1".to_owned())]);
+        let (listed, mistakes) = list(&declared(&[(199, "2.0.1"), (30, "2.5.0")]), &releases);
+        assert!(mistakes.is_empty(), "{mistakes:?}");
+        let of = |number| listed.iter().find(|xep| xep.number == number);
+        assert_eq!(of(30).map(|xep| xep.since.as_str()), Some("0.0.1"));
+        assert_eq!(of(199).map(|xep| xep.since.as_str()), Some(env!("CARGO_PKG_VERSION")));
+        assert_eq!(of(106).map(|xep| xep.version.clone()), Some(None), "it is for clients");
+        assert!(listed.is_sorted_by_key(|xep| xep.number));
+    }
+
+    #[test]
+    fn missing_names_and_contradictory_versions_are_mistakes() {
+        let (_, mistakes) = list(&declared(&[(30, "2.5.0"), (30, "2.4"), (9999, "1")]), &BTreeMap::new());
+        assert_eq!(mistakes.len(), 2, "{mistakes:?}");
+        let (_, mistakes) = list(&declared(&[(30, "2.5.0"), (30, "2.5.0")]), &BTreeMap::new());
+        assert!(mistakes.is_empty(), "{mistakes:?}");
+    }
+
+    #[test]
+    fn names_are_sorted_and_unique() {
+        assert!(NAMES.is_sorted_by(|one, next| one.0 < next.0));
+        let numbers = FOR_CLIENTS.iter().chain(NOTES.iter().map(|(number, _, _)| number));
+        for number in numbers {
+            assert!(NAMES.iter().any(|(known, _)| known == number), "XEP-{number:04}");
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Stages: the extension point for everything that inspects, changes, records or stops a stanza.
+//!
+//! The router defines the [`Point`]s on a stanza's path, and runs the stages of each point in the order in which it was
+//! given them. The server's list is in `extensions/im/src/stages/mod.rs`.
+//!
+//! A stage is a synchronous function, so passing it allocates nothing. One that needs I/O for a particular stanza
+//! returns [`Verdict::wait`], and the next stage runs only after that future has finished.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use protocol::StanzaError;
+
+use crate::{Account, FilterResult, Flow, Router, unavailable};
+
+/// One entry in the list of stages.
+pub struct Stage {
+    point: Point,
+    handler: Box<dyn Handler>,
+}
+
+/// A place on a stanza's path, in the order in which a stanza reaches them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Point {
+    /// A local client has sent the stanza. [`Flow::sender`] is set, and its profile is loaded.
+    FromClient,
+    /// A remote server or a component has sent the stanza.
+    FromServer,
+    /// A stanza of any origin is about to be passed to the service of its recipient's domain.
+    Dispatch,
+    /// The stanza is addressed to a local account. From here on, [`Flow::recipient`] is set if the account was found.
+    /// If not, a stage must not let the sender notice the difference.
+    ToAccount,
+    /// A message has passed [`Point::ToAccount`].
+    Message,
+    /// Available, unavailable or error presence has passed [`Point::ToAccount`] on a node with the recipient's
+    /// sessions.
+    Presence,
+    /// A subscription stanza or a probe has passed [`Point::ToAccount`].
+    Subscription,
+    /// An IQ for a client's full JID has passed [`Point::ToAccount`].
+    ClientIq,
+    /// A message is within its recipient's quota, and is about to be delivered or stored.
+    Deliver,
+    /// A stanza that passed [`Point::FromClient`] has been routed, successfully or not. Delivery may have taken the
+    /// contents of [`Flow::stanza`].
+    Routed,
+}
+
+const POINTS: usize = Point::Routed as usize + 1;
+
+/// A stage's decision about a stanza.
+#[must_use]
+pub enum Verdict<'a> {
+    /// The stanza proceeds to the next stage.
+    Continue,
+    /// The stage has handled or dropped the stanza. Its sender gets no error.
+    Stop,
+    /// The stanza is rejected with this error.
+    Refuse(StanzaError),
+    /// The decision needs I/O. The future resolves to whether the stanza proceeds.
+    Wait(BoxFuture<'a, Result<bool, StanzaError>>),
+}
+
+impl Stage {
+    /// A stage without state.
+    #[must_use]
+    pub fn new<F>(point: Point, function: F) -> Self
+    where
+        F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync + 'static,
+    {
+        Self {
+            point,
+            handler: Box::new(Function(function)),
+        }
+    }
+
+    /// A stage that is a method of `component`.
+    #[must_use]
+    pub fn of<T, F>(point: Point, component: &Arc<T>, method: F) -> Self
+    where
+        T: Send + Sync + 'static,
+        F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync + 'static,
+    {
+        let component = Arc::clone(component);
+        Self {
+            point,
+            handler: Box::new(Method { component, method }),
+        }
+    }
+}
+
+impl<'a> Verdict<'a> {
+    /// Defers the decision to a future that resolves to whether the stanza proceeds. This allocates.
+    pub fn wait(decision: impl Future<Output = Result<bool, StanzaError>> + Send + 'a) -> Self {
+        Self::Wait(Box::pin(decision))
+    }
+
+    /// Returns whether the stanza proceeds.
+    pub(crate) async fn resolve(self) -> Result<bool, StanzaError> {
+        match self {
+            Self::Continue => Ok(true),
+            Self::Stop => Ok(false),
+            Self::Refuse(error) => Err(error),
+            Self::Wait(decision) => decision.await,
+        }
+    }
+}
+
+impl From<Result<bool, StanzaError>> for Verdict<'_> {
+    fn from(proceeds: Result<bool, StanzaError>) -> Self {
+        match proceeds {
+            Ok(true) => Self::Continue,
+            Ok(false) => Self::Stop,
+            Err(error) => Self::Refuse(error),
+        }
+    }
+}
+
+impl From<Result<(), StanzaError>> for Verdict<'_> {
+    fn from(outcome: Result<(), StanzaError>) -> Self {
+        match outcome {
+            Ok(()) => Self::Continue,
+            Err(error) => Self::Refuse(error),
+        }
+    }
+}
+
+impl From<FilterResult> for Verdict<'_> {
+    fn from(result: FilterResult) -> Self {
+        match result {
+            FilterResult::Continue => Self::Continue,
+            FilterResult::Drop => Self::Stop,
+            FilterResult::Refuse(error) => Self::Refuse(error),
+        }
+    }
+}
+
+/// The list of stages, indexed by point.
+pub(crate) struct Pipeline([Vec<Stage>; POINTS]);
+
+impl Pipeline {
+    pub(crate) fn new(stages: Vec<Stage>) -> Self {
+        let mut by_point: [Vec<Stage>; POINTS] = Default::default();
+        for stage in stages {
+            let index = stage.point as usize;
+            by_point[index].push(stage);
+        }
+        Self(by_point)
+    }
+}
+
+impl Router {
+    /// Runs the stages of one point. Returns whether the stanza proceeds.
+    pub(crate) async fn run_stages(self: &Arc<Self>, point: Point, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
+        for stage in &self.pipeline.0[point as usize] {
+            let decision = match stage.handler.run(self, flow) {
+                Verdict::Continue => continue,
+                Verdict::Stop => return Ok(false),
+                Verdict::Refuse(error) => return Err(error),
+                Verdict::Wait(decision) => decision,
+            };
+            if !decision.await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Loads the recipient's profile and runs the stages of [`Point::ToAccount`]. Returns whether the stanza proceeds.
+    ///
+    /// # Errors
+    ///
+    /// If the database is unavailable, or a stage rejects the stanza.
+    pub async fn filter_received(
+        self: &Arc<Self>,
+        flow: &mut Flow<'_>,
+        account: &Arc<Account>,
+    ) -> Result<bool, StanzaError> {
+        if let Err(error) = account.profile(self.storage()).await {
+            return Err(unavailable("loading an account", &error));
+        }
+        flow.recipient = Some(account.clone());
+        self.run_stages(Point::ToAccount, flow).await
+    }
+}
+
+trait Handler: Send + Sync {
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a>;
+}
+
+struct Function<F>(F);
+
+impl<F> Handler for Function<F>
+where
+    F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync,
+{
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        (self.0)(router, flow)
+    }
+}
+
+struct Method<T, F> {
+    component: Arc<T>,
+    method: F,
+}
+
+impl<T, F> Handler for Method<T, F>
+where
+    T: Send + Sync + 'static,
+    F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync,
+{
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+        (self.method)(&self.component, router, flow)
+    }
+}

@@ -1,0 +1,145 @@
+//! The limits of all crates. A test makes the table of the manual from them.
+
+use base::limits::Limit;
+
+/// All limits, in the order of the manual.
+pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
+    let crates = [
+        transport::LIMITS,
+        http_server::LIMITS,
+        auth::LIMITS,
+        c2s::LIMITS,
+        router::LIMITS,
+        antispam::LIMITS,
+        push::LIMITS,
+        im::LIMITS,
+        muc::LIMITS,
+        pubsub::LIMITS,
+        s2s::LIMITS,
+        component::LIMITS,
+        uploads::LIMITS,
+        im::proxy65::LIMITS,
+        storage::LIMITS,
+        auth_backends::LIMITS,
+        integrations::LIMITS,
+        ops::LIMITS,
+        logins::LIMITS,
+    ];
+    crates.into_iter().flatten().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
+
+    use base::limits::{Bound, Rate, Unit};
+    use testkit::snapshot;
+
+    use super::*;
+    use crate::properties::catalogue;
+
+    const INTRODUCTION: &str = "\
+# Limits
+
+These limits divide what people share: memory, connections, time and storage. [Run a public server](../public-server.md)
+explains them. The sizes are the defaults. Where a property is named, you can change the size. Plain bounds on single
+things, such as the size of a stanza, are among the [properties](properties.md).
+
+The name of a limit is in the log, in the console, and in the [metrics](metrics.md) `hearth_limit_used` and
+`hearth_limit_refusals_total`. In a cluster, each server counts for itself, except for what is stored in the database.
+";
+
+    #[test]
+    fn snapshot_of_the_limits() {
+        let mut page = format!("{}\n\n{INTRODUCTION}\n", snapshot::HEADER);
+        page += "| limit | size | at the limit |\n|---|---|---|\n";
+        for limit in all() {
+            let bounds = limit.bounds.iter();
+            let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", size(*bound, limit.unit)));
+            let sizes = sizes.collect::<Vec<_>>().join("<br>");
+            let (name, subject, excess) = (limit.name, limit.subject, limit.excess);
+            writeln!(page, "| {subject}<br>`{name}` | {sizes} | {excess} |").unwrap();
+        }
+        snapshot::check("web/manual/src/reference/limits.md", &page);
+    }
+
+    #[test]
+    fn every_declared_limit_is_listed_once() {
+        let mut declared = BTreeSet::new();
+        find_names(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), &mut declared);
+        let mut listed: Vec<&str> = all().map(|limit| limit.name).collect();
+        listed.sort_unstable();
+        assert_eq!(listed, Vec::from_iter(&declared));
+    }
+
+    fn find_names(path: &Path, names: &mut BTreeSet<String>) {
+        // These declare limits only as examples or fixtures.
+        let is_example = path.ends_with("base/src/limits") || path.ends_with("README.md");
+        if is_example || path.ends_with("tests") {
+            return;
+        }
+
+        for entry in fs::read_dir(path).into_iter().flatten() {
+            find_names(&entry.unwrap().path(), names);
+        }
+        let source = fs::read_to_string(path).unwrap_or_default();
+        let declarations = source.split(concat!("Limit = ", "Limit {")).skip(1);
+        names.extend(declarations.map(|rest| rest.split('"').nth(1).unwrap().to_owned()));
+    }
+
+    fn size(bound: Bound, unit: Unit) -> String {
+        match bound {
+            Bound::Fixed(size) => amount(size, unit),
+            Bound::Rate(rate) => rate_text(rate, unit),
+            Bound::Property(name) => format!("{} ({})", default_part(name, 1, unit), link(name)),
+            Bound::PartOf(name, parts) => format!("{} (1/{parts} of {})", default_part(name, parts, unit), link(name)),
+        }
+    }
+
+    fn link(property: &str) -> String {
+        format!("[`{property}`](properties.md#{})", property.replace('.', ""))
+    }
+
+    fn default_part(property: &str, parts: usize, unit: Unit) -> String {
+        let default = catalogue().find(property).and_then(|found| found.default.as_int());
+        let default = default.unwrap_or_else(|| panic!("{property} is no property with a number"));
+        match usize::try_from(default).unwrap() {
+            0 => "none".to_owned(),
+            default => amount(default.div_ceil(parts), unit),
+        }
+    }
+
+    fn rate_text(rate: Rate, unit: Unit) -> String {
+        let period = match rate.period_secs {
+            1 => "second".to_owned(),
+            60 => "minute".to_owned(),
+            3600 => "hour".to_owned(),
+            86_400 => "day".to_owned(),
+            secs => format!("{secs} seconds"),
+        };
+        let [steady, burst] = [rate.amount, rate.burst].map(|size| amount(size as usize, unit));
+        match rate.amount == rate.burst {
+            true => format!("{steady} each {period}"),
+            false => format!("{steady} each {period}, {burst} at once"),
+        }
+    }
+
+    fn amount(size: usize, unit: Unit) -> String {
+        if unit == Unit::Count {
+            return grouped(size);
+        }
+        let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter();
+        let mut fitting = units.filter(|(bytes, _)| size >= 10 * bytes || size > 0 && size.is_multiple_of(*bytes));
+        let (bytes, name) = fitting.next().unwrap_or((1, "bytes"));
+        format!("{} {name}", grouped(size / bytes))
+    }
+
+    fn grouped(number: usize) -> String {
+        match number {
+            ..1000 => number.to_string(),
+            _ => format!("{},{:03}", grouped(number / 1000), number % 1000),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The migrations that this program contains.
+//!
+//! To change the tables, add a file for each kind of database, its lines in `migrations/SHA256SUMS`, and an entry here.
+//! `migrations/README.md` has the rules.
+
+use sha2::{Digest as _, Sha256};
+
+use crate::DatabaseKind;
+
+/// A migration, with its SQL for each database.
+pub(super) struct Migration {
+    pub(super) version: i64,
+    pub(super) name: &'static str,
+    /// The oldest program that can use the tables after this migration.
+    pub(super) needs: Program,
+    pub(super) sqlite: &'static str,
+    pub(super) postgres: &'static str,
+    pub(super) mysql: &'static str,
+}
+
+/// A version of Hearth.
+#[derive(Clone, Copy)]
+pub(super) struct Program {
+    /// Name of the release, for error messages.
+    pub(super) release: &'static str,
+    /// Its newest migration.
+    pub(super) schema_version: i64,
+    /// The oldest schema version whose backups can be restored directly into its tables.
+    pub(super) oldest_backup: i64,
+}
+
+const HEARTH_0_1_0: Program = Program {
+    release: "0.1.0",
+    schema_version: 1,
+    oldest_backup: 1,
+};
+
+const HEARTH_0_2_0: Program = Program {
+    // COMPAT(Hearth, 0.1.0): prints "Run Hearth {release} or newer", which is our only way to advise its operator. The
+    // column holds 64 characters.
+    release: "0.2.0-dev (offline upgrade: stop all 0.1.0 servers first)",
+    schema_version: 28,
+    oldest_backup: 1,
+};
+
+macro_rules! migration {
+    ($version:literal, $name:literal, $file:literal, needs $program:expr) => {
+        Migration {
+            version: $version,
+            name: $name,
+            needs: $program,
+            sqlite: include_str!(concat!("../../../../../migrations/sqlite/", $file)),
+            postgres: include_str!(concat!("../../../../../migrations/postgres/", $file)),
+            mysql: include_str!(concat!("../../../../../migrations/mysql/", $file)),
+        }
+    };
+}
+
+/// All migrations, in their order.
+pub(super) const MIGRATIONS: &[Migration] = &[
+    migration!(1, "first tables", "0001_first_tables.sql", needs HEARTH_0_1_0),
+    migration!(2, "granted affiliations", "0002_granted_affiliations.sql", needs HEARTH_0_1_0),
+    migration!(3, "blocklist", "0003_blocklist.sql", needs HEARTH_0_1_0),
+    migration!(4, "archive indexes", "0004_archive_indexes.sql", needs HEARTH_0_1_0),
+    migration!(5, "account origins", "0005_account_origins.sql", needs HEARTH_0_1_0),
+    migration!(6, "held messages", "0006_held_messages.sql", needs HEARTH_0_1_0),
+    migration!(7, "correspondents", "0007_correspondents.sql", needs HEARTH_0_1_0),
+    migration!(8, "room occupants", "0008_room_occupants.sql", needs HEARTH_0_1_0),
+    migration!(9, "room members", "0009_room_members.sql", needs HEARTH_0_1_0),
+    migration!(10, "sleeping sessions", "0010_sleeping_sessions.sql", needs HEARTH_0_1_0),
+    migration!(11, "push devices", "0011_push_devices.sql", needs HEARTH_0_1_0),
+    migration!(12, "message traces", "0012_message_traces.sql", needs HEARTH_0_1_0),
+    migration!(13, "failover", "0013_failover.sql", needs HEARTH_0_1_0),
+    migration!(14, "account sources", "0014_account_sources.sql", needs HEARTH_0_1_0),
+    migration!(15, "room services", "0015_room_services.sql", needs HEARTH_0_1_0),
+    migration!(16, "compliance archive", "0016_compliance_archive.sql", needs HEARTH_0_1_0),
+    migration!(17, "openfire", "0017_openfire.sql", needs HEARTH_0_1_0),
+    migration!(18, "integrations", "0018_integrations.sql", needs HEARTH_0_1_0),
+    migration!(19, "outages", "0019_outages.sql", needs HEARTH_0_1_0),
+    migration!(20, "backups", "0020_backups.sql", needs HEARTH_0_1_0),
+    migration!(21, "self tests", "0021_self_tests.sql", needs HEARTH_0_1_0),
+    migration!(22, "people", "0022_people.sql", needs HEARTH_0_1_0),
+    migration!(23, "database epoch", "0023_database_epoch.sql", needs HEARTH_0_1_0),
+    migration!(24, "clock checks", "0024_clock_checks.sql", needs HEARTH_0_1_0),
+    migration!(25, "change journal", "0025_change_journal.sql", needs HEARTH_0_1_0),
+    migration!(26, "grant parents", "0026_grant_parents.sql", needs HEARTH_0_1_0),
+    migration!(27, "recovery", "0027_recovery.sql", needs HEARTH_0_1_0),
+    migration!(28, "offline upgrade", "0028_offline_upgrade.sql", needs HEARTH_0_2_0),
+];
+
+impl Migration {
+    pub(super) fn sql(&self, kind: DatabaseKind) -> &'static str {
+        match kind {
+            DatabaseKind::Sqlite => self.sqlite,
+            DatabaseKind::Postgres => self.postgres,
+            DatabaseKind::Mysql => self.mysql,
+        }
+    }
+
+    /// SHA-256 of the file, as `sha256sum` prints it.
+    pub(super) fn checksum(&self, kind: DatabaseKind) -> String {
+        let digest = Sha256::digest(self.sql(kind));
+        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// The version of the tables after all of these migrations.
+pub(super) fn newest(migrations: &[Migration]) -> i64 {
+    migrations.last().map_or(0, |migration| migration.version)
+}
+
+/// The migrations up to this version.
+pub(super) fn until(migrations: &[Migration], version: i64) -> &[Migration] {
+    &migrations[..migrations.partition_point(|migration| migration.version <= version)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_migration_has_been_edited() {
+        let kinds = [
+            (DatabaseKind::Mysql, "mysql"),
+            (DatabaseKind::Postgres, "postgres"),
+            (DatabaseKind::Sqlite, "sqlite"),
+        ];
+        let mut found = String::new();
+        for migration in MIGRATIONS {
+            let file = format!("{:04}_{}.sql", migration.version, migration.name.replace(' ', "_"));
+            for (kind, directory) in kinds {
+                found += &format!("{}  {directory}/{file}\n", migration.checksum(kind));
+            }
+        }
+        assert_eq!(
+            found,
+            include_str!("../../../../../migrations/SHA256SUMS"),
+            "databases record these checksums: never edit a migration, add the next one and its lines"
+        );
+    }
+
+    #[test]
+    fn migrations_are_numbered_in_order_and_need_no_later_one() {
+        for (migration, number) in MIGRATIONS.iter().zip(1..) {
+            assert_eq!(migration.version, number);
+            assert!((1..=number).contains(&migration.needs.schema_version));
+        }
+    }
+}
