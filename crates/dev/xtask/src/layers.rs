@@ -1,99 +1,78 @@
-//! The layers of the workspace: a crate may depend only on crates in lower layers, and some dependencies are reserved.
+//! The workspace layout: a crate may depend only on lower folders of `crates/`, and on lower layers of its own folder.
+//! Some dependencies are further restricted.
 
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::command;
 use crate::metadata::{Crate, Metadata};
+
+/// The entries of `crates/`, each with its layers of crates. Both are listed highest first. Add a new crate here.
+const FOLDERS: [(&str, &[&[&str]]); 9] = [
+    ("dev", &[&["bench", "fuzz", "sim", "testkit", "testkit_ops", "xtask"]]),
+    ("server", &[&["hearth"], &["assembly"]]),
+    (
+        "admin",
+        &[
+            &["cli"],
+            &["adhoc", "api", "console", "diagnostics"],
+            &["backup", "logins"],
+            &["certificates", "import"],
+            &["ops"],
+        ],
+    ),
+    (
+        "extensions",
+        &[&["im"], &["antispam", "integrations", "muc", "pubsub", "push"]],
+    ),
+    (
+        "routing",
+        &[
+            &["http_server"],
+            &["auth_backends", "c2s", "component", "s2s"],
+            &["router", "stream"],
+            &["auth"],
+        ],
+    ),
+    ("cluster", &[&["cluster"]]),
+    ("storage", &[&["uploads"], &["storage"]]),
+    ("protocol", &[&["protocol"]]),
+    ("support", &[&["transport"], &["base"], &["i18n"], &["macros"]]),
+];
 
 /// Position of a crate.
 #[derive(Clone, Copy, PartialEq)]
 enum Position {
-    /// In this layer of the server. Layers below 0 have tools for all others.
-    Layer(i8),
-    /// Outside the layers: tests and tools. They may use every crate; the server's crates may use them only in tests.
+    /// Part of the server: the indices of its folder and its layer in [`FOLDERS`].
+    Layer(usize, usize),
+    /// Tests and tools. They may use every crate; the server's crates may use them only in tests.
     Tool,
 }
 
 use Position::{Layer, Tool};
 
-/// Positions of all crates. Add a new crate here first.
-const POSITIONS: &[(&str, Position)] = &[
-    ("text_macros", Layer(-2)),
-    ("setting_macros", Layer(-2)),
-    ("text", Layer(-1)),
-    ("secure_random", Layer(-1)),
-    ("monitoring", Layer(-1)),
-    ("protocol", Layer(0)),
-    ("setting", Layer(0)),
-    ("http_client", Layer(0)),
-    ("events", Layer(0)),
-    ("limits", Layer(0)),
-    ("jobs", Layer(0)),
-    ("logs", Layer(0)),
-    ("rpc", Layer(0)),
-    ("mail", Layer(1)),
-    ("transport", Layer(1)),
-    ("storage", Layer(1)),
-    ("auth", Layer(2)),
-    ("cluster", Layer(2)),
-    ("files", Layer(2)),
-    ("sealing", Layer(3)),
-    ("router", Layer(3)),
-    ("stream", Layer(3)),
-    ("c2s", Layer(4)),
-    ("s2s", Layer(4)),
-    ("component", Layer(4)),
-    ("proxy65", Layer(4)),
-    ("antispam", Layer(4)),
-    ("push", Layer(4)),
-    ("muc", Layer(4)),
-    ("pubsub", Layer(4)),
-    ("sources", Layer(4)),
-    ("integrations", Layer(4)),
-    ("ops", Layer(5)),
-    ("features", Layer(5)),
-    ("web", Layer(5)),
-    ("assembly", Layer(6)),
-    ("certificates", Layer(6)),
-    ("import", Layer(6)),
-    ("backup", Layer(7)),
-    ("logins", Layer(7)),
-    ("diagnostics", Layer(8)),
-    ("adhoc", Layer(8)),
-    ("console", Layer(8)),
-    ("api", Layer(8)),
-    ("cli", Layer(9)),
-    ("config", Layer(10)),
-    ("hearth", Layer(11)),
-    ("testenv", Tool),
-    ("testkit", Tool),
-    ("testkit_ops", Tool),
-    ("sim", Tool),
-    ("bench", Tool),
-    ("fuzz", Tool),
-    ("tests", Tool),
-    ("xtask", Tool),
-];
-
 /// Dependencies that only these crates of the server may have.
 const RESERVED: &[(&str, &[&str])] = &[
-    ("config", &["hearth"]),
     ("cli", &["hearth"]),
-    ("getrandom", &["secure_random"]),
-    ("metrics", &["monitoring"]),
+    ("getrandom", &["base"]),
+    ("metrics", &["base"]),
     ("sqlx", &["storage"]),
     ("instant-acme", &["certificates"]),
     ("openraft", &["cluster"]),
-    ("object_store", &["files"]),
-    ("ldap3", &["sources"]),
-    ("jsonwebtoken", &["sources"]),
-    ("lettre", &["mail"]),
+    ("object_store", &["uploads"]),
+    ("ldap3", &["auth_backends"]),
+    ("jsonwebtoken", &["auth_backends"]),
+    ("lettre", &["transport"]),
     ("askama", &["console"]),
-    ("axum", &["web", "console", "api", "certificates"]),
+    ("axum", &["http_server", "console", "api", "certificates"]),
     (
         "utoipa",
         &[
-            "setting",
-            "events",
-            "logs",
-            "sources",
+            "base",
+            "storage",
+            "auth_backends",
             "integrations",
             "ops",
             "import",
@@ -109,7 +88,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("cluster", &["protocol"]),
     ("router", &["rustls", "tokio-rustls"]),
     ("ops", &["hyper"]),
-    ("features", &["transport", "socket2", "rustls", "tokio-rustls"]),
+    ("im", &["socket2", "rustls", "tokio-rustls"]),
 ];
 
 /// Dependencies that a crate must not have, not even indirectly.
@@ -124,22 +103,48 @@ const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[
 const ONLY: &[(&str, &[&str])] = &[
     (
         "console",
-        &[
-            "ops",
-            "text",
-            "secure_random",
-            "import",
-            "logins",
-            "backup",
-            "certificates",
-        ],
+        &["ops", "i18n", "base", "import", "logins", "backup", "certificates"],
     ),
     ("api", &["ops", "import", "logins", "backup", "certificates"]),
 ];
 
-/// Forbidden dependencies in the workspace, one sentence each.
-pub(crate) fn violations(metadata: &Metadata) -> Vec<String> {
-    metadata.crates.iter().flat_map(violations_of).collect()
+/// Layout violations and forbidden dependencies in the workspace, one sentence each.
+pub(crate) fn violations(metadata: &Metadata) -> Result<Vec<String>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(command::root().join("crates"))? {
+        entries.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+
+    let mut violations = check_entries(&entries);
+    for subject in &metadata.crates {
+        violations.extend(check_location(&subject.name, &subject.manifest));
+        violations.extend(violations_of(subject));
+    }
+    Ok(violations)
+}
+
+fn check_entries(entries: &[String]) -> Vec<String> {
+    let folders = FOLDERS.map(|(folder, _)| folder.to_owned());
+    let missing = folders
+        .iter()
+        .filter(|folder| !entries.contains(folder))
+        .map(|folder| format!("crates/{folder} is missing"));
+    let unexpected = entries
+        .iter()
+        .filter(|entry| !folders.contains(entry) && *entry != "README.md" && !entry.starts_with('.'))
+        .map(|entry| format!("crates/{entry} must move into one of the nine folders"));
+    missing.chain(unexpected).collect()
+}
+
+fn check_location(name: &str, manifest: &Path) -> Option<String> {
+    let (index, _) = locate(name)?;
+    let directory = match FOLDERS[index] {
+        // A folder with a single crate is that crate.
+        (folder, [[_]]) => format!("crates/{folder}"),
+        (folder, _) => format!("crates/{folder}/{name}"),
+    };
+    let is_misplaced = !manifest.ends_with(format!("{directory}/Cargo.toml"));
+    is_misplaced.then(|| format!("{name} belongs in {directory}"))
 }
 
 fn violations_of(subject: &Crate) -> Vec<String> {
@@ -153,11 +158,11 @@ fn violations_of(subject: &Crate) -> Vec<String> {
     for dependency in &subject.dependencies {
         violations.extend(check_dependency(name, position, dependency));
     }
-    // Tests may use `testkit` and `testenv`. For their other dependencies, the layers hold too.
+    // Tests may use `testkit` and `testenv` (the library of `xtask`). For their other dependencies, the layers hold too.
     for dependency in subject
         .dev_dependencies
         .iter()
-        .filter(|name| !name.starts_with("testkit") && *name != "testenv")
+        .filter(|name| !name.starts_with("testkit") && *name != "xtask")
     {
         violations.extend(check_layer(name, position, dependency));
     }
@@ -185,19 +190,34 @@ fn check_dependency(name: &str, position: Position, dependency: &str) -> Option<
 fn check_layer(name: &str, position: Position, dependency: &str) -> Option<String> {
     let reason = match (position, self::position(dependency)?) {
         (_, _) if dependency == "hearth" => "is the server's binary",
-        (Layer(own), Layer(other)) if other == own => "is in the same layer",
-        (Layer(own), Layer(other)) if other > own => "is in a higher layer",
-        (Layer(_), Tool) => "is only for tests and tools",
+        (Layer(own, _), Layer(other, _)) if other < own => "is in a higher folder",
+        (Layer(own, _), Layer(other, _)) if other > own => return None,
+        (Layer(_, own), Layer(_, other)) if other == own => "is in the same layer",
+        (Layer(_, own), Layer(_, other)) if other < own => "is in a higher layer",
+        (Layer(..), Tool) => "is only for tests and tools",
         _ => return None,
     };
     Some(format!("{name} must not depend on {dependency}, which {reason}"))
 }
 
 fn position(name: &str) -> Option<Position> {
-    POSITIONS
-        .iter()
-        .find(|(known, _)| *known == name)
-        .map(|(_, position)| *position)
+    if name == "tests" {
+        return Some(Tool);
+    }
+    let (folder, layer) = locate(name)?;
+    Some(if FOLDERS[folder].0 == "dev" {
+        Tool
+    } else {
+        Layer(folder, layer)
+    })
+}
+
+/// The indices of a crate's folder and layer in [`FOLDERS`].
+fn locate(name: &str) -> Option<(usize, usize)> {
+    FOLDERS.iter().enumerate().find_map(|(folder, (_, layers))| {
+        let layer = layers.iter().position(|crates| crates.contains(&name))?;
+        Some((folder, layer))
+    })
 }
 
 /// The names that a table lists for a crate.
@@ -213,12 +233,15 @@ fn listed<'name>(
 
 #[cfg(test)]
 mod tests {
-    use super::{Crate, violations_of};
+    use std::path::{Path, PathBuf};
+
+    use super::{Crate, FOLDERS, check_entries, check_location, violations_of};
 
     /// Checks the violations of a crate with these dependencies.
     fn check(name: &str, dependencies: &[&str], dev_dependencies: &[&str], expected: &[&str]) {
         let set = |names: &[&str]| names.iter().map(ToString::to_string).collect();
         let subject = Crate {
+            manifest: PathBuf::new(),
             targets: set(&[]),
             name: name.to_owned(),
             dependencies: set(dependencies),
@@ -239,26 +262,73 @@ mod tests {
             "storage",
             &["router"],
             &[],
-            &["storage must not depend on router, which is in a higher layer"],
+            &["storage must not depend on router, which is in a higher folder"],
         );
         check(
             "storage",
             &[],
             &["router"],
-            &["storage must not depend on router, which is in a higher layer"],
+            &["storage must not depend on router, which is in a higher folder"],
         );
+        check("c2s", &["router"], &[], &[]);
         check(
             "c2s",
-            &["muc"],
+            &["s2s"],
             &[],
-            &["c2s must not depend on muc, which is in the same layer"],
+            &["c2s must not depend on s2s, which is in the same layer"],
         );
         check(
-            "protocol",
-            &["limits"],
+            "router",
+            &["c2s"],
             &[],
-            &["protocol must not depend on limits, which is in the same layer"],
+            &["router must not depend on c2s, which is in a higher layer"],
         );
+    }
+
+    #[test]
+    fn folders_depend_only_on_those_below() {
+        let one_per_folder = [
+            "assembly", "backup", "muc", "c2s", "cluster", "storage", "protocol", "i18n",
+        ];
+        for pair in one_per_folder.windows(2) {
+            let higher = pair[0];
+            let lower = pair[1];
+            let violation = format!("{lower} must not depend on {higher}, which is in a higher folder");
+            check(higher, &[lower], &[], &[]);
+            check(lower, &[higher], &[], &[violation.as_str()]);
+        }
+    }
+
+    #[test]
+    fn crates_directory_has_exactly_the_nine_folders() {
+        let mut entries = Vec::from(FOLDERS.map(|(folder, _)| folder.to_owned()));
+        entries.push("README.md".to_owned());
+        assert!(check_entries(&entries).is_empty());
+
+        entries.retain(|entry| entry != "admin");
+        entries.push("misc".to_owned());
+        assert_eq!(
+            check_entries(&entries),
+            [
+                "crates/admin is missing",
+                "crates/misc must move into one of the nine folders"
+            ]
+        );
+    }
+
+    #[test]
+    fn crate_in_the_wrong_folder_is_reported() {
+        for (name, manifest, expected) in [
+            ("cluster", "/src/crates/cluster/Cargo.toml", None),
+            ("storage", "/src/crates/storage/storage/Cargo.toml", None),
+            (
+                "muc",
+                "/src/crates/routing/muc/Cargo.toml",
+                Some("muc belongs in crates/extensions/muc"),
+            ),
+        ] {
+            assert_eq!(check_location(name, Path::new(manifest)).as_deref(), expected);
+        }
     }
 
     #[test]
@@ -298,7 +368,7 @@ mod tests {
             &[],
             &["protocol must not depend on tokio, not even indirectly"],
         );
-        check("console", &["ops", "text", "axum"], &[], &[]);
+        check("console", &["ops", "i18n", "axum"], &[], &[]);
         check("console", &["router"], &[], &["console must not depend on router"]);
         check("api", &["ops", "axum", "utoipa"], &[], &[]);
         check("api", &["console"], &[], &["api must not depend on console"]);

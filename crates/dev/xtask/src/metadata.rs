@@ -17,6 +17,8 @@ pub(crate) struct Metadata {
 /// A crate of the workspace.
 pub(crate) struct Crate {
     pub(crate) name: String,
+    /// Path of its `Cargo.toml`.
+    pub(crate) manifest: PathBuf,
     /// Its library, programs and test binaries.
     pub(crate) targets: BTreeSet<String>,
     /// Direct dependencies, without those of tests.
@@ -46,6 +48,7 @@ impl Metadata {
                 .find(|package| package["id"] == id)?;
             crates.push(Crate {
                 name: package["name"].as_str()?.to_owned(),
+                manifest: package["manifest_path"].as_str()?.into(),
                 targets: package["targets"]
                     .as_array()
                     .into_iter()
@@ -131,7 +134,7 @@ mod tests {
             "target_directory": "/target",
             "workspace_members": ["1"],
             "packages": [
-                { "id": "1", "name": "router", "dependencies": [
+                { "id": "1", "name": "router", "manifest_path": "/router/Cargo.toml", "dependencies": [
                     { "name": "bytes", "kind": null },
                     { "name": "proptest", "kind": "dev" },
                     { "name": "cc", "kind": "build" },

@@ -24,7 +24,7 @@ pub(crate) fn verify() -> Result<bool> {
         Ok(())
     };
     check("format", run("format", &mut cargo(["fmt", "--all", "--", "--check"])))?;
-    check("layers", report("layers", &layers::violations(&metadata)))?;
+    check("layers", report("layers", &layers::violations(&metadata)?))?;
     check("names", report("names", &names::violations()?))?;
     check("methods", report("methods", &methods::violations()?))?;
     check("platform", report("platform", &platform::violations()?))?;
