@@ -6,7 +6,7 @@ use i18n::{Text, text};
 use tokio::time::Instant;
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 
-use crate::logging::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel};
+use crate::logging::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel, aliases};
 
 /// Configured log levels with temporary changes.
 pub(super) struct Levels {
@@ -73,8 +73,9 @@ impl Levels {
 
     pub(super) fn targets(&self) -> Result<Targets, ParseError> {
         let switched = self.switched.iter();
-        Ok(targets(&self.configured)?
-            .with_targets(switched.map(|switched| (switched.target.clone(), to_filter(switched.level)))))
+        let combined = targets(&self.configured)?
+            .with_targets(switched.map(|switched| (switched.target.clone(), to_filter(switched.level))));
+        Ok(aliases::expand(&combined))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::logging::{LogFilter, LogLine};
+use crate::logging::{LogFilter, LogLine, aliases};
 
 /// Maximum bytes of a line; longer ones are cut.
 const LINE_BYTES_MAX: usize = 2_000;
@@ -27,7 +27,7 @@ impl<'a> LineFilter<'a> {
 
     pub(super) fn matches(&self, line: &LogLine) -> bool {
         self.filter.level.is_none_or(|level| line.level <= level)
-            && line.target.contains(&self.filter.target)
+            && aliases::target_contains(&line.target, &self.filter.target)
             && (self.text.is_empty() || line.text.to_lowercase().contains(&self.text))
     }
 }

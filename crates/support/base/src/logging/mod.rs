@@ -8,7 +8,9 @@
 //! | text of a line, and the filter | `line` |
 //! | log levels | `levels` |
 //! | request and response types | `query` |
+//! | former names of log targets | `aliases` |
 
+mod aliases;
 mod file;
 mod levels;
 mod line;

@@ -1,0 +1,87 @@
+//! Log targets default to module paths, so they change when code moves. Aliases keep existing `log.level` values working.
+
+use tracing_subscriber::filter::Targets;
+
+/// Target prefixes of 0.1.0, and their current equivalents. Log calls with an explicit target need no entry.
+const ALIASES: &[(&str, &str)] = &[
+    ("checks", "diagnostics"),
+    // Without the separator, `im` would also match `import`.
+    ("features::", "im::"),
+    ("jobs", "base::jobs"),
+    ("ops::accounts::transfer", "import::accounts"),
+    ("ops::backup", "backup::operations"),
+    ("ops::certificates", "certificates::operations"),
+    ("ops::imports", "import::server"),
+    ("ops::logins", "logins::console"),
+    ("ops::logins::setup", "logins::setup"),
+    ("ops::self_service", "logins::self_service"),
+    ("sealing", "cluster::secrets"),
+    ("setting", "base::settings"),
+    ("web", "http_server"),
+];
+
+/// Applies the levels of former targets to their current equivalents, unless those have their own level.
+pub(super) fn expand(targets: &Targets) -> Targets {
+    // A later directive replaces an earlier one for the same target, so the most specific must come last.
+    let mut directives: Vec<_> = targets.iter().collect();
+    directives.sort_by_key(|(target, _)| target.len());
+
+    let mut expanded = targets.clone();
+    for &(former, current) in ALIASES {
+        let has_own_level = directives.iter().any(|&(target, _)| current.starts_with(target));
+        for &(target, level) in &directives {
+            if let Some(rest) = target.strip_prefix(former) {
+                expanded = expanded.with_target(format!("{current}{rest}"), level);
+            } else if former.starts_with(target) && !has_own_level {
+                expanded = expanded.with_target(current, level);
+            }
+        }
+    }
+    expanded.with_targets(directives)
+}
+
+/// Whether a target's current or former name contains `search`.
+pub(super) fn target_contains(target: &str, search: &str) -> bool {
+    target.contains(search)
+        || ALIASES
+            .iter()
+            .any(|&(former, current)| target.starts_with(current) && former.contains(search))
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::{super::levels::Levels, target_contains};
+
+    #[test]
+    fn former_targets_still_set_levels() {
+        for (configured, target, logs_debug) in [
+            ("info,web=debug", "http_server::serve", true),
+            ("info,web::serve=debug", "http_server::serve", true),
+            ("debug,jobs=off", "base::jobs::runner", false),
+            ("info,features=debug", "features", true),
+            ("info,features=debug", "im::greetings", true),
+            ("info,features=debug", "import::accounts", false),
+            ("cluster=warn,sealing=debug", "cluster::secrets::watch", true),
+            ("info,ops=debug", "backup::operations::room", true),
+            ("info,ops=debug", "backup::keeper", false),
+            ("ops::backup=warn,ops=debug", "backup::operations::room", false),
+            ("ops=debug,logins=warn", "logins::setup", false),
+            ("web=debug,http_server=warn", "http_server::serve", false),
+        ] {
+            let targets = Levels::new(configured).targets().expect("the levels are valid");
+            assert_eq!(
+                targets.would_enable(target, &Level::DEBUG),
+                logs_debug,
+                "{target} with {configured}"
+            );
+        }
+    }
+
+    #[test]
+    fn search_finds_lines_by_their_former_target() {
+        assert!(target_contains("http_server::serve", "web"));
+        assert!(!target_contains("router", "web"));
+    }
+}
