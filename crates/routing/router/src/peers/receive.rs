@@ -220,8 +220,13 @@ impl Inbound {
         if self.is_overtaken(node, &stanza) {
             return;
         }
-        if is_sender_unavailable && let Some(from) = &stanza.from {
-            self.cluster_state.remote_sessions.mark_unavailable(from, node);
+        let is_available = stanza.kind == Kind::Presence(PresenceType::Available);
+        if (is_sender_unavailable || is_available)
+            && let Some(from) = &stanza.from
+        {
+            self.cluster_state
+                .remote_sessions
+                .set_announced_unavailable(from, node, is_sender_unavailable);
         }
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
             let mut flow = Flow::new(stanza.clone().to(to), None);

@@ -3,6 +3,7 @@
 //! The bare JID is read from the entries and not stored again as a key, because there may be a million of them.
 
 use std::{
+    collections::BTreeSet,
     hash::BuildHasher,
     sync::{
         Arc,
@@ -12,7 +13,7 @@ use std::{
 
 use foldhash::fast::RandomState;
 use hashbrown::{HashTable, hash_table::Entry};
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use protocol::Jid;
 use smallvec::SmallVec;
 
@@ -24,6 +25,8 @@ pub(crate) type Entries = SmallVec<[Arc<SessionEntry>; 1]>;
 #[derive(Default)]
 struct Shard {
     entries: RwLock<HashTable<Entries>>,
+    /// Node and generation of the entries whose latest news is an unavailable presence. Locked after `entries`.
+    announced_unavailable: Mutex<BTreeSet<(u64, u64)>>,
     /// Held for reading between the lookup of a session and the sending to it.
     routing_guard: RwLock<()>,
     /// Counters are kept for each shard, because a lookup already writes to the lock beside them.
@@ -137,6 +140,7 @@ impl RemoteSessions {
             Entry::Occupied(mut there) => {
                 let entries = there.get_mut();
                 if let Some(other) = entries.iter_mut().find(|other| other.jid == entry.jid) {
+                    shard.clear_announced(other.node, other.generation);
                     return Some(std::mem::replace(other, entry));
                 }
                 entries.push(entry);
@@ -154,15 +158,24 @@ impl RemoteSessions {
         Some(before)
     }
 
-    /// Marks a session as unavailable. Its own node has already sent the unavailable presence, so it is not sent again
-    /// if that node fails later.
-    pub(crate) fn mark_unavailable(&self, full: &Jid, node: u64) {
+    /// Records whether the session's node has announced it as unavailable, so that the announcement is not repeated if
+    /// that node fails.
+    ///
+    /// Only [`Self::take`] reads this. Frames and directory updates arrive in any order, so a late frame must not
+    /// change the priority that routing uses.
+    pub(crate) fn set_announced_unavailable(&self, full: &Jid, node: u64, is_announced: bool) {
         let (shard, hash) = self.shard(full.bare_str());
-        let mut table = shard.entries.write();
-        let entries = table.find_mut(hash, |entries| is_of(entries, full.bare_str()));
-        let entries = entries.into_iter().flatten();
-        for entry in entries.filter(|entry| entry.jid == *full && entry.node == node) {
-            Arc::make_mut(entry).priority = None;
+        let table = shard.entries.read();
+        let entries = table.find(hash, |entries| is_of(entries, full.bare_str()));
+        let mut entries = entries.into_iter().flatten();
+        let Some(entry) = entries.find(|entry| entry.jid == *full && entry.node == node) else {
+            return;
+        };
+
+        if is_announced {
+            shard.announced_unavailable.lock().insert((node, entry.generation));
+        } else {
+            shard.clear_announced(node, entry.generation);
         }
     }
 
@@ -176,6 +189,7 @@ impl RemoteSessions {
         let entries = there.get_mut();
         let before = entries.len();
         entries.retain(|entry| (entry.node, entry.generation) != (node, generation));
+        shard.clear_announced(node, generation);
         self.count.fetch_sub(before - entries.len(), Ordering::AcqRel);
         if entries.is_empty() {
             there.remove();
@@ -183,7 +197,7 @@ impl RemoteSessions {
     }
 
     /// Removes and returns all sessions for which `is_gone` is true. Of several concurrent calls, one gets each
-    /// session.
+    /// session. Those already announced as unavailable are returned without a priority.
     pub(crate) fn take(&self, is_gone: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
         let mut taken = Vec::new();
         for shard in &self.shards {
@@ -191,6 +205,9 @@ impl RemoteSessions {
                 entries.retain(|entry| {
                     let goes = is_gone(entry);
                     if goes {
+                        if shard.clear_announced(entry.node, entry.generation) {
+                            Arc::make_mut(entry).priority = None;
+                        }
                         taken.push(entry.clone());
                     }
                     !goes
@@ -204,6 +221,11 @@ impl RemoteSessions {
 }
 
 impl Shard {
+    /// Returns whether the session had been announced as unavailable.
+    fn clear_announced(&self, node: u64, generation: u64) -> bool {
+        self.announced_unavailable.lock().remove(&(node, generation))
+    }
+
     fn look_up(&self, hash: u64, bare: &str) -> Entries {
         let found = self.entries.read().find(hash, |entries| is_of(entries, bare)).cloned();
         let counter = if found.is_some() { &self.hits } else { &self.misses };
@@ -271,6 +293,20 @@ mod tests {
             waiting.join().unwrap();
         });
         assert_eq!(*events.lock(), ["sent", "waited"]);
+    }
+
+    #[test]
+    fn announced_unavailability_applies_only_to_node_loss() {
+        let remote_sessions = RemoteSessions::default();
+        let full: Jid = "romeo@localhost/orchard".parse().unwrap();
+        remote_sessions.put(SessionEntry {
+            priority: Some(0),
+            ..entry(full.as_str(), 1, 5)
+        });
+
+        remote_sessions.set_announced_unavailable(&full, 1, true);
+        assert_eq!(remote_sessions.find(&full).unwrap().priority, Some(0));
+        assert_eq!(remote_sessions.take(|_| true)[0].priority, None);
     }
 
     #[test]

@@ -98,3 +98,33 @@ async fn a_message_that_never_reached_a_dead_node_is_delivered_on_another() {
         assert!(juliet.session.has_been_available());
     }
 }
+
+#[tokio::test]
+async fn late_unavailable_presence_does_not_hide_a_session_that_is_available_again() {
+    let cluster = ClusterHarness::open(2).await;
+    cluster
+        .harness(1)
+        .make_contacts("juliet@localhost", "romeo@localhost")
+        .await;
+    let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+    let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+
+    // Both directory updates overtake the frames, which stay queued until the cluster settles.
+    romeo.sends("<presence type='unavailable'/>").await;
+    romeo.sends("<presence/>").await;
+    cluster.settle().await;
+    juliet.skips();
+    romeo.skips();
+
+    // A headline is never stored, so only live routing can deliver it.
+    juliet
+        .sends("<message type='headline' id='1' to='romeo@localhost'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    assert_eq!(romeo.next_stanza().and_then(|stanza| stanza.id).as_deref(), Some("1"));
+
+    cluster.kill(2).await;
+    cluster.settle().await;
+    juliet.receives("<presence type='unavailable' from='romeo@localhost/orchard' to='juliet@localhost'/>");
+}
