@@ -25,7 +25,7 @@ use router::{
 };
 use storage::{Storage, StorageError};
 
-use crate::{Waker, sleep::is_in_room_of};
+use crate::{Waker, notifications, sleep::is_in_room_of};
 
 /// Whether a member wants the messages of a room while absent.
 enum Registration {
@@ -203,8 +203,15 @@ impl AbsentMembers {
         let is_own = from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
         let is_new = !is_own && !is_history(message) && must_see(message);
         if is_new && account.registered_rooms.note_message(message, &from.to_bare()) {
-            // The rooms of a session on another node are not known here.
+            // Only a session's own node knows its rooms, so that node decides whether to wake its device.
             let elsewhere = self.session_table.remote_sessions(&account.jid);
+            let mut remote_resources = elsewhere.iter().filter_map(|entry| entry.jid.resource());
+            if remote_resources.any(|resource| account.has_push(resource)) {
+                router
+                    .context()
+                    .send_to_nodes(notifications::NAME, [&account.jid], message);
+            }
+
             let here = sessions.iter().filter(|session| is_in_room_of(session, from));
             let present = here
                 .map(|session| &session.jid)
@@ -214,6 +221,21 @@ impl AbsentMembers {
                 .wake_devices(router, account, message, |resource| present.contains(&resource));
         }
         Verdict::Continue
+    }
+
+    /// Wakes the devices whose sessions on this node are not in the room, for a message that another node has routed.
+    pub(crate) fn wake_local_sessions(&self, router: &Arc<Router>, account: &Arc<Account>, message: &Stanza) {
+        let Some(from) = &message.from else { return };
+        let sessions = self.directory.sessions(account.jid.as_str());
+        let is_own = sessions.iter().any(|session| session.has_directed(from));
+        if is_own || !account.registered_rooms.note_message(message, &from.to_bare()) {
+            return;
+        }
+
+        let absent = sessions.iter().filter(|session| !is_in_room_of(session, from));
+        let absent: Vec<&str> = absent.filter_map(|session| session.jid.resource()).collect();
+        self.waker
+            .wake_devices(router, account, message, |resource| !absent.contains(&resource));
     }
 
     /// `present` has the full JIDs of the account that are in the room.

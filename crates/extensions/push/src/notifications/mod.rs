@@ -8,7 +8,7 @@ mod strangers;
 use std::sync::Arc;
 
 use protocol::{
-    Condition, Jid, StanzaError, ns,
+    Condition, Jid, Stanza, StanzaError, ns,
     xep::push_notifications::{PRIORITY, PushRequest, Summary},
 };
 use router::{
@@ -22,6 +22,9 @@ use jobs::Jobs;
 pub(crate) use jobs::TASKS;
 pub(crate) use strangers::OF_STRANGERS;
 use strangers::StrangerRates;
+
+/// Feature name, which also addresses messages between nodes.
+pub(crate) const NAME: &str = "push";
 
 /// Text in place of the message's own.
 const PLACEHOLDER: &str = "New message";
@@ -67,7 +70,7 @@ impl Notifications {
 #[async_trait]
 impl Feature for Notifications {
     fn name(&self) -> &'static str {
-        "push"
+        NAME
     }
 
     fn xeps(&self) -> &'static [Xep] {
@@ -106,6 +109,13 @@ impl Feature for Notifications {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
         })?;
         Ok(None)
+    }
+
+    async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+        let router = cx.router();
+        Devices::of(router)
+            .absent_members
+            .wake_local_sessions(router, account, &stanza);
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {

@@ -6,6 +6,7 @@ use protocol::IqType;
 use testkit::{
     other_servers::OtherServers,
     test_cluster::ClusterHarness,
+    test_rooms::{ask_for_messages, join},
     test_router::{Client, jid},
 };
 
@@ -115,4 +116,27 @@ async fn a_session_learns_that_its_registration_has_moved_to_another_node() {
     new.sends(ENABLE).await;
     story.cluster.settle().await;
     assert_eq!([old.session.has_push(), new.session.has_push()], [false, true]);
+}
+
+#[tokio::test]
+async fn a_remote_room_wakes_a_phone_on_another_node_only_while_it_is_absent() {
+    const ROOM: &str = "team@muc.example";
+    for is_in_room in [false, true] {
+        let (mut story, mut phone) = Story::open().await;
+        let enter = join(&format!("{ROOM}/juliet"));
+        story.desk.sends(&enter).await;
+        story.desk.sends(&ask_for_messages(ROOM, "juliet", true)).await;
+        if is_in_room {
+            phone.sends(&enter).await;
+        }
+        story.cluster.settle().await;
+        for sent in &story.sent {
+            drop(sent.take());
+        }
+
+        let to = &story.desk.session.jid;
+        let message = format!("<message type='groupchat' from='{ROOM}/romeo' to='{to}'><body>hi</body></message>");
+        story.cluster.harness(1).arrives(&message).await;
+        story.wakes(usize::from(!is_in_room)).await;
+    }
 }
