@@ -11,7 +11,10 @@ use protocol::{
     },
 };
 
-use crate::wire::{Wire, WireEvent};
+use crate::{
+    test_cluster::across_nodes::sockets::settle_cluster,
+    wire::{Wire, WireEvent},
+};
 
 /// Address of a server, and the encryption of the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -229,12 +232,14 @@ impl Client {
     /// Returns everything received so far. It sends a ping first: the server answers in order, so that nothing sent
     /// before can arrive later.
     pub async fn all(&mut self) -> Vec<Element> {
+        settle_cluster().await;
         self.ask(
             "get",
             Some(self.jid.to_bare().domain().to_owned().as_str()),
             "<ping xmlns='urn:xmpp:ping'/>",
         )
         .await;
+        settle_cluster().await;
         std::mem::take(&mut self.waiting)
     }
 

@@ -26,6 +26,10 @@ use crate::{
     client::{Client, Connect},
     databases::{self, AccountsLock, Kind, TestDatabase},
     faulty_transport::FaultyTransport,
+    test_cluster::across_nodes::{
+        StoryCluster,
+        sockets::{SocketCluster, settle_cluster},
+    },
     wire::Wire,
 };
 
@@ -35,7 +39,7 @@ pub const HOST: &str = "hearth.test";
 pub const PASSWORD: &str = "Vom Eise befreit";
 
 /// Settings that differ from the defaults.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Setup {
     /// Limits on connections.
     pub connections: ConnectionLimits,
@@ -80,6 +84,8 @@ pub struct Server {
     pub clients: Arc<c2s::Server>,
     /// Live settings of client streams. They apply to new connections.
     pub c2s_settings: Arc<ArcSwap<c2s::Settings>>,
+    /// The other nodes, if the story runs across nodes.
+    cluster: Option<Arc<SocketCluster>>,
     users: AtomicU32,
     _files: TempDir,
     database: Arc<TestDatabase>,
@@ -99,7 +105,18 @@ impl Server {
         let database = databases::migrated(setup.database.unwrap_or_else(chosen))
             .await
             .expect("a fresh database");
-        Self::open(&Arc::new(database), 0, setup, true).await
+        let database = Arc::new(database);
+        if StoryCluster::is_requested() {
+            return Box::pin(Self::across_nodes(&database, setup)).await;
+        }
+        Self::open(&database, 0, setup, true).await
+    }
+
+    async fn across_nodes(database: &Arc<TestDatabase>, setup: Setup) -> Self {
+        let mut first = Self::over(database, 1, setup.clone()).await;
+        let cluster = SocketCluster::open(&first.router, database, &setup).await;
+        first.cluster = Some(cluster);
+        first
     }
 
     /// Starts a server on a shared database. `node` makes its message ids unique.
@@ -158,6 +175,7 @@ impl Server {
             authenticator: server.authenticator,
             clients,
             c2s_settings,
+            cluster: None,
             // Offset by node: account names must be unique in a shared database.
             users: AtomicU32::new(u32::from(node) * 1000),
             _files: files,
@@ -202,11 +220,21 @@ impl Server {
     /// # Panics
     /// If the login fails.
     pub async fn client(&self, account: &Jid, resource: &str) -> Client {
-        let unbound = Connect::DirectTls(self.direct_tls)
+        let address = self.address_for(account, resource).await;
+        let unbound = Connect::DirectTls(address)
             .log_in(account, PASSWORD)
             .await
             .expect("the password is right");
         unbound.bind(resource).await.expect("the resource is free")
+    }
+
+    /// The direct TLS address for this client. Across nodes, settles the cluster and returns the client's own node.
+    pub(crate) async fn address_for(&self, account: &Jid, resource: &str) -> SocketAddr {
+        let Some(cluster) = &self.cluster else {
+            return self.direct_tls;
+        };
+        settle_cluster().await;
+        cluster.address_for(&account.with_resource(resource).expect("a valid resource"))
     }
 
     /// Creates an account and logs in with one available client.

@@ -7,6 +7,7 @@ use protocol::{Element, Jid, ns};
 use crate::{
     client::{Client, Connect},
     server::{PASSWORD, Server},
+    test_cluster::across_nodes::sockets::settle_cluster,
     wire::{Wire, WireEvent},
 };
 
@@ -149,6 +150,7 @@ impl SmClient {
         while acknowledged != self.sent {
             acknowledged = self.ack().await;
         }
+        settle_cluster().await;
     }
 
     /// Acknowledges everything received.
@@ -163,6 +165,7 @@ impl SmClient {
 
     /// Returns everything received so far. It sends a ping first, whose answer comes last.
     pub async fn all(&mut self) -> Vec<Element> {
+        settle_cluster().await;
         self.pings += 1;
         let id = format!("all{}", self.pings);
         let host = self.jid.domain();
@@ -172,6 +175,7 @@ impl SmClient {
         loop {
             let stanza = self.stanza().await;
             if stanza.name == "iq" && stanza.get("id") == Some(&id) {
+                settle_cluster().await;
                 return before;
             }
             before.push(stanza);
@@ -218,7 +222,8 @@ impl Lost {
     /// Logs in as `who` and requests resumption. Returns the server's reply and the connection.
     pub async fn ask(&self, server: &Server, who: &Jid) -> (Element, Wire) {
         let who = who.to_bare();
-        let login = Connect::DirectTls(server.direct_tls).log_in(&who, PASSWORD);
+        let address = server.address_for(&who, self.jid.resource().unwrap_or_default()).await;
+        let login = Connect::DirectTls(address).log_in(&who, PASSWORD);
         let mut wire = login.await.expect("the password is right").wire;
         let reply = self.ask_on(&mut wire).await;
         (reply, wire)

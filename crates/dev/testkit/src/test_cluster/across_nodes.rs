@@ -3,6 +3,8 @@
 //! The story's [`Harness`] is node 1 and hosts the first client. Every further full JID starts another node, to which it
 //! also reconnects. Each action of a client settles the cluster before it returns, so assertions need no waiting.
 
+pub(crate) mod sockets;
+
 use std::{
     cell::RefCell,
     sync::{Arc, OnceLock, Weak},
@@ -51,6 +53,7 @@ thread_local! {
 #[derive(Default)]
 struct Run {
     clusters: Vec<Weak<StoryCluster>>,
+    sockets: Weak<sockets::SocketCluster>,
     has_remote_client: bool,
 }
 
@@ -225,35 +228,13 @@ impl StoryCluster {
     }
 
     /// Waits until no frame is in flight, no node has work left, and all messages are stored.
-    ///
-    /// Boxed, because every step of every story would otherwise embed this future.
     pub(crate) fn settle(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let rounds = async { while !self.settle_once().await {} };
-            timeout(DEADLINE, rounds).await.expect("the cluster settles in time");
-        })
-    }
-
-    /// Returns true if the round caused no further frames or work.
-    async fn settle_once(&self) -> bool {
-        let sent = self.cluster.frames();
-        deliver_queued(&self.cluster, &self.delivery).await;
-
-        let routers = self.routers();
-        for router in &routers {
-            router.settled().await;
-            // Fails only if the story has made the database unavailable.
-            let _ = router.storage().log().flush().await;
-        }
-        // Gives untracked tasks a turn.
-        tokio::task::yield_now().await;
-
-        self.cluster.frames() == sent && self.is_quiet() && routers.iter().all(|router| router.is_settled())
+        settle_nodes(&self.cluster, &self.delivery, self.routers())
     }
 
     /// Whether no frame is queued or being handled.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.cluster.network.is_empty() && self.delivery.try_lock().is_ok()
+        is_quiet(&self.cluster, &self.delivery)
     }
 
     pub(crate) fn routers(&self) -> Vec<Arc<Router>> {
@@ -269,6 +250,38 @@ impl Drop for StoryCluster {
 
 fn update_run(update: impl FnOnce(&mut Run)) {
     RUN.with_borrow_mut(|run| update(run.as_mut().expect("clients connect on the story's thread")));
+}
+
+/// Boxed, because every step of every story would otherwise embed this future.
+fn settle_nodes<'a>(
+    cluster: &'a ClusterHarness,
+    delivery: &'a AsyncMutex<()>,
+    routers: Vec<Arc<Router>>,
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let rounds = async { while !settle_once(cluster, delivery, &routers).await {} };
+        timeout(DEADLINE, rounds).await.expect("the cluster settles in time");
+    })
+}
+
+/// Returns true if the round caused no further frames or work.
+async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, routers: &[Arc<Router>]) -> bool {
+    let sent = cluster.frames();
+    deliver_queued(cluster, delivery).await;
+
+    for router in routers {
+        router.settled().await;
+        // Fails only if the story has made the database unavailable.
+        let _ = router.storage().log().flush().await;
+    }
+    // Gives untracked tasks a turn.
+    tokio::task::yield_now().await;
+
+    cluster.frames() == sent && is_quiet(cluster, delivery) && routers.iter().all(|router| router.is_settled())
+}
+
+fn is_quiet(cluster: &ClusterHarness, delivery: &AsyncMutex<()>) -> bool {
+    cluster.network.is_empty() && delivery.try_lock().is_ok()
 }
 
 async fn deliver(cluster: Arc<ClusterHarness>, delivery: Arc<AsyncMutex<()>>) {

@@ -1,0 +1,97 @@
+//! Runs a socket story across nodes.
+//!
+//! [`Server::client`] gives each full JID a node of its own, on which it also resumes. The story's [`Server`] is node 1
+//! and gets only the connections that the story opens by hand. The cluster settles before each `Server::client` and
+//! resumption, and wherever a client synchronises with its server (`all`, `settle`).
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Weak},
+};
+
+use parking_lot::Mutex;
+use protocol::Jid;
+use router::Router;
+use tokio::{sync::Mutex as AsyncMutex, task::JoinHandle};
+
+use super::{RUN, deliver, settle_nodes, update_run};
+use crate::{
+    databases::TestDatabase,
+    server::{Server, Setup},
+    test_cluster::ClusterHarness,
+};
+
+/// All nodes start before the story, so that no membership change triggers a replay in the middle of it.
+const CLIENT_NODES: u16 = 4;
+
+/// The nodes behind a story's [`Server`].
+pub(crate) struct SocketCluster {
+    cluster: Arc<ClusterHarness>,
+    routers: Vec<Arc<Router>>,
+    client_nodes: Vec<Server>,
+    /// The client of each node, in the order of `client_nodes`.
+    clients: Mutex<Vec<Jid>>,
+    /// Held while frames are delivered, which keeps each link in order.
+    delivery: Arc<AsyncMutex<()>>,
+    delivery_task: JoinHandle<()>,
+}
+
+impl SocketCluster {
+    /// Forms a cluster of `first` and the clients' nodes.
+    pub(crate) async fn open(first: &Arc<Router>, database: &Arc<TestDatabase>, setup: &Setup) -> Arc<Self> {
+        let cluster = Arc::new(ClusterHarness::standalone(0).await);
+        let delivery = Arc::new(AsyncMutex::new(()));
+        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery.clone()));
+        cluster.join_router(1, first).await;
+
+        let mut routers = vec![first.clone()];
+        let mut client_nodes = Vec::new();
+        for node in 2..2 + CLIENT_NODES {
+            let server = Server::over(database, node, setup.clone()).await;
+            cluster.join_router(u64::from(node), &server.router).await;
+            routers.push(server.router.clone());
+            client_nodes.push(server);
+        }
+
+        let this = Arc::new(Self {
+            cluster,
+            routers,
+            client_nodes,
+            clients: Mutex::default(),
+            delivery,
+            delivery_task,
+        });
+        update_run(|run| run.sockets = Arc::downgrade(&this));
+        this
+    }
+
+    /// The direct TLS address of the node reserved for this client.
+    pub(crate) fn address_for(&self, client: &Jid) -> SocketAddr {
+        let mut clients = self.clients.lock();
+        let index = clients
+            .iter()
+            .position(|known| known == client)
+            .unwrap_or(clients.len());
+        if index == clients.len() {
+            clients.push(client.clone());
+        }
+        update_run(|run| run.has_remote_client = true);
+
+        let node = self.client_nodes.get(index);
+        node.expect("the story has at most CLIENT_NODES clients").direct_tls
+    }
+}
+
+impl Drop for SocketCluster {
+    fn drop(&mut self) {
+        self.delivery_task.abort();
+    }
+}
+
+/// Settles the current socket story's cluster. Does nothing unless the story runs across nodes.
+pub(crate) async fn settle_cluster() {
+    let current = RUN.with_borrow(|run| Weak::upgrade(&run.as_ref()?.sockets));
+    if let Some(nodes) = current {
+        settle_nodes(&nodes.cluster, &nodes.delivery, nodes.routers.clone()).await;
+    }
+}
