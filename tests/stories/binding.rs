@@ -262,3 +262,9 @@ async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_
         );
     }
 }
+
+testkit::across_nodes![
+    a_refused_client_may_bind_another_resource_on_the_same_stream,
+    policy_kick_after_displaces_the_old_client_after_some_attempts,
+    policy_refuse_refuses_the_new_client
+];

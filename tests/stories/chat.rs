@@ -50,3 +50,8 @@ async fn messages_arrive_in_the_order_in_which_they_were_sent() {
         );
     }
 }
+
+testkit::across_nodes![
+    a_message_reaches_the_other_user,
+    messages_arrive_in_the_order_in_which_they_were_sent
+];

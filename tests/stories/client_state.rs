@@ -104,3 +104,10 @@ async fn the_latest_presence_comes_last_after_a_resumption() {
     let received = lost.resume(&server).await.all().await;
     assert_eq!(received.iter().map(show).collect::<Vec<_>>(), ["dnd"]);
 }
+
+testkit::across_nodes![
+    a_client_is_active_after_a_resumption,
+    a_message_is_sent_at_once_together_with_delayed_presence,
+    an_inactive_client_gets_only_the_latest_presence_once_it_is_active,
+    the_latest_presence_comes_last_after_a_resumption
+];

@@ -166,3 +166,9 @@ async fn a_client_that_connects_again_gets_no_new_burst() {
     romeo.say(&juliet.jid, [1]).await;
     assert_eq!(body(&juliet.stanza().await), Some(1));
 }
+
+testkit::across_nodes![
+    a_stanza_that_is_too_long_is_refused_and_the_stream_continues,
+    a_stream_that_ends_because_of_a_long_element_can_be_resumed,
+    stanzas_before_the_end_of_a_stream_are_handled_even_if_answers_cannot_leave
+];

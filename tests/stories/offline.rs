@@ -99,3 +99,10 @@ async fn a_message_for_an_absent_resource_reaches_the_next_client() {
     juliet.available().await;
     assert_eq!(body(&juliet.message().await), Some(1));
 }
+
+testkit::across_nodes![
+    a_client_with_a_small_inbox_gets_all_stored_messages,
+    a_message_for_an_absent_resource_reaches_the_next_client,
+    messages_beyond_the_quota_are_returned,
+    stored_messages_arrive_once_in_order_and_with_their_time
+];

@@ -540,3 +540,16 @@ async fn a_guest_is_not_offered_a_resumption_that_it_could_not_use() {
     guest.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
     assert_eq!(guest.element().await, Element::new("enabled", ns::STREAM_MANAGEMENT));
 }
+
+testkit::across_nodes![
+    a_client_that_resumes_gets_missed_messages_once,
+    a_closed_stream_cannot_be_resumed_and_loses_no_message,
+    a_message_keeps_its_id_when_the_stream_is_resumed,
+    a_stream_can_be_resumed_while_its_old_connection_is_still_open,
+    acknowledging_more_than_was_sent_is_a_stream_error,
+    both_sides_acknowledge_received_stanzas,
+    resuming_with_too_high_a_count_fails_without_losing_messages,
+    stanzas_that_the_client_does_not_have_are_sent_again,
+    undelivered_messages_of_an_expired_stream_are_stored,
+    undelivered_messages_of_an_expired_stream_go_to_another_client
+];

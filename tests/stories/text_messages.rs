@@ -57,3 +57,5 @@ async fn a_stream_error_comes_before_the_end_of_the_stream() {
     assert!(error.find("not-authorized", ns::STREAM_ERRORS).is_some());
     assert_eq!(wire.next().await, testkit::wire::WireEvent::Close);
 }
+
+testkit::across_nodes![a_client_logs_in_chats_and_resumes_over_text_messages];
