@@ -40,7 +40,7 @@
 //! and without following redirects: `acme`, `files::urls_in_user_data_are_never_fetched`,
 //! `files::no_http_client_library_is_a_dependency` |
 //! | 222 | uploads | the console takes none: `files::uploads_are_refused`; those of users are not at its address: the tests
-//! of `web`; downloads: `files::assets_support_head_and_ignore_ranges` |
+//! of `http_server`; downloads: `files::assets_support_head_and_ignore_ranges` |
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 

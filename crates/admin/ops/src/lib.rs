@@ -1,7 +1,7 @@
 //! Operations for administrators. Each one is declared once, as a type that implements [`Operation`]. The console, the
 //! REST API, the command line and ad-hoc commands all run it with [`Services::call`].
 //!
-//! `crates/README.md` shows step by step how to add one.
+//! `crates/admin/README.md` shows how to add one.
 //!
 //! | to find | look in |
 //! |---|---|

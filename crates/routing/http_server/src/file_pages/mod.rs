@@ -1,5 +1,5 @@
 //! Uploaded files (XEP-0363): `PUT` for whoever has a signed address, `GET` and `HEAD` for everybody who knows the
-//! address of a file. Limits and stores are in `files`.
+//! address of a file. Limits and stores are in `uploads`.
 //!
 //! | to find | look in |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! Settings: their types and ranges, and system properties, which can change while the server runs.
 //!
-//! A property is declared once, at the field that holds it: see [`Properties`]. `crates/README.md` shows step by step
+//! A property is declared once, at the field that holds it: see [`Properties`]. `crates/support/README.md` shows
 //! how to add one.
 //!
 //! | to find | look in |
