@@ -141,7 +141,7 @@ impl Site<'_> {
             return Err(without_cookie(query));
         };
         let attempt = self.attempt(&kept, kept.raw("secret").to_owned());
-        match logins::finish_sign_on(&self.services, &attempt, query, client).await {
+        match logins::finish_sign_on(self.services, &attempt, query, client).await {
             Ok(person) => Ok(Arrival {
                 person,
                 client,
