@@ -12,12 +12,11 @@ const CRATES: &[&str] = &[
     "c2s",
     "cluster",
     "component",
-    "features",
+    "im",
     "muc",
     "pubsub",
     "push",
     "router",
-    "rpc",
     "s2s",
     "stream",
 ];
@@ -26,7 +25,7 @@ const CRATES: &[&str] = &[
 const BYPASSES: &[(&str, &str, &[&str])] = &[
     ("Timestamp::now", "storage::SystemClock", &[]),
     ("std::time::Instant::now", "tokio::time::Instant", &[]),
-    ("rand::", "secure_random", &["link/authority.rs"]),
+    ("rand::", "base::random", &["link/authority.rs"]),
     ("TcpStream::connect", "transport::Socket::connect", &[]),
     ("TcpListener::bind", "transport::Listener::bind", &[]),
     // rustls checks these certificates against the real time.
