@@ -1,7 +1,7 @@
 //! The wire format, in postcard: a request follows its name, and a response is a `Result` with a [`Refusal`].
 
 use bytes::Bytes;
-use i18n::Text;
+use i18n::{Text, text};
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::{Request, RpcError};
@@ -29,13 +29,15 @@ pub fn encode_request<R: Request>(request: &R) -> Bytes {
 ///
 /// # Errors
 ///
-/// Returns the transport's error, the node's error, or [`RpcError::Unknown`] if the response is malformed.
+/// Returns the transport's error, the node's error, or [`RpcError::Failed`] if the response is malformed.
 pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>) -> Result<R::Response, RpcError> {
     let bytes = received?;
     match decode::<Result<R::Response, Refusal>>(node, &bytes) {
         Some(Ok(response)) => Ok(response),
         Some(Err(Refusal::Failed(why))) => Err(RpcError::Failed(why)),
-        Some(Err(Refusal::Unknown)) | None => Err(RpcError::Unknown),
+        Some(Err(Refusal::Unknown)) => Err(RpcError::Unknown),
+        // The handler may have run, so the caller must not treat the request as unhandled.
+        None => Err(RpcError::Failed(text!("the response is malformed"))),
     }
 }
 
@@ -69,4 +71,23 @@ fn report(node: u64, expected: &str, error: &postcard::Error) {
         target: "cluster", node, expected, %error,
         "could not decode a frame from another node; check that all nodes run the same version"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct Count;
+
+    impl Request for Count {
+        const NAME: &'static str = "count";
+        type Response = u32;
+    }
+
+    #[test]
+    fn malformed_response_is_not_reported_as_unhandled() {
+        let response = decode_response::<Count>(2, Ok(Bytes::new()));
+        assert!(matches!(response, Err(RpcError::Failed(_))), "{response:?}");
+    }
 }

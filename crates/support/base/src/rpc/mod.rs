@@ -75,9 +75,9 @@ pub enum RpcError {
     Timeout,
     /// The node is not a member, or no longer one.
     Gone,
-    /// The node has no handler for the request, or uses another format.
+    /// The node has no handler for the request, or cannot decode it.
     Unknown,
-    /// The handler failed.
+    /// The handler failed, or its response is malformed.
     Failed(Text),
 }
 
