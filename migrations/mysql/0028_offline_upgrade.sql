@@ -1,9 +1,6 @@
 -- Keeps Hearth 0.1.0 out of the server registry. It checks the schema version only when it opens the database, so a
 -- process that opened it just before this migration would otherwise register and serve.
--- Rows left by crashed servers are relabelled. A server that has just registered makes the migration fail.
-UPDATE cluster_node SET version = '0.1.0 (before upgrade)'
-WHERE version = '0.1.0' AND heartbeat_at <= CAST(UNIX_TIMESTAMP(NOW(6)) * 1000 AS SIGNED) - 10000;
-
+-- A server that has registered since the upgrade began makes the migration fail.
 SET @add_check = (
     SELECT IF(COUNT(*) = 0, CONCAT(
         'ALTER TABLE cluster_node ',

@@ -30,16 +30,24 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
             // systemd retries after this status.
             ensure!(message.contains("exit status: 1"), "{message}");
         }
+
+        // A suspended server looks like a crashed one, so the administrator must confirm that it has exited.
+        let silence = "UPDATE cluster_node SET heartbeat_at = heartbeat_at - 60000";
+        database.execute(silence).await?;
+        if !matches!(kind, Kind::Sqlite) {
+            let confirmation = "DELETE FROM cluster_node WHERE id = 1";
+            let message = refusal(&home(&database)?)?;
+            ensure!(message.contains(confirmation), "{message}");
+            database.execute(confirmation).await?;
+        }
         let migrated = database.execute("DELETE FROM clock_corrections").await;
         ensure!(migrated.is_err(), "{kind}: a rejected start has changed the schema");
 
-        // A crashed server leaves its row behind.
-        let crash = "UPDATE cluster_node SET heartbeat_at = heartbeat_at - 60000";
-        database.execute(crash).await?;
         home(&database)?.start().context(kind)?.stop()?;
-
-        // If it was only suspended, it blocks further starts when it resumes.
-        refusal_during_heartbeats(&database, kind, STANDALONE).await?;
+        if matches!(kind, Kind::Sqlite) {
+            // A server that resumes in another data directory blocks further starts.
+            refusal_during_heartbeats(&database, kind, STANDALONE).await?;
+        }
     }
     Ok(())
 }

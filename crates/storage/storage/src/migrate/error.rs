@@ -37,6 +37,13 @@ pub enum SchemaError {
         /// Name of the server.
         server: String,
     },
+    /// A 0.1.0 server is registered but silent. It may have crashed, or be suspended or partitioned.
+    UnconfirmedShutdown {
+        /// Name of the server.
+        server: String,
+        /// Its ID in the server registry.
+        id: i64,
+    },
     /// A running server could not use the tables after the missing migrations.
     OldServerRuns {
         /// Name of the server.
@@ -74,6 +81,11 @@ impl Translatable for SchemaError {
             Self::NeedsOfflineUpgrade { server } => text!(
                 "the server {server} runs Hearth 0.1.0 on this database, or did so a few seconds ago. This version \
                  needs an offline upgrade: stop all 0.1.0 servers, install the new version on each, then start them"
+            ),
+            Self::UnconfirmedShutdown { server, id } => text!(
+                "the server {server} did not shut down cleanly and may still be running Hearth 0.1.0. This version \
+                 needs an offline upgrade: stop all 0.1.0 servers. Once you are sure that this one has exited, run \
+                 this SQL statement: DELETE FROM cluster_node WHERE id = {id}"
             ),
             Self::OldServerRuns { server, release } => text!(
                 "the server {server} uses this database, or did so a few seconds ago, and could not use it after the \

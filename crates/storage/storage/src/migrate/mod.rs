@@ -222,10 +222,8 @@ async fn apply_locked(
 ) -> Result<(), StorageError> {
     let schema = Schema::read(tx, db.kind()).await?;
     schema.check(migrations).await?;
-    if schema.has_table("cluster_node")
-        && let Some(server) = running_0_1_0(tx, db.kind()).await?
-    {
-        return Err(SchemaError::NeedsOfflineUpgrade { server }.into());
+    if schema.has_table("cluster_node") {
+        ensure_0_1_0_has_stopped(tx, db.kind()).await?;
     }
     let missing = &migrations[until(migrations, schema.version).len()..];
     if let Some(release) = release_beyond(missing, schema.version)
@@ -252,19 +250,26 @@ async fn apply_locked(
     Ok(())
 }
 
-/// The name of a 0.1.0 server with a recent heartbeat, which it sends with or without clustering. Unlike
-/// [`running_server`], this covers SQLite, where two data directories can point to one file.
-async fn running_0_1_0(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Option<String>, StorageError> {
+/// Fails if a 0.1.0 server may still be alive. With or without clustering, it stays registered until a clean shutdown.
+///
+/// An expired heartbeat proves nothing: a suspended or partitioned 0.1.0 resumes serving even if the database rejects
+/// its heartbeats. SQLite relies on the data directory lock instead, so a crash needs no manual cleanup there.
+async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<(), StorageError> {
     // ABS: a crashed server's heartbeat lies in the future once the clock has been set back.
-    const SERVERS: Sql = timed!("SELECT name, ABS(" now " - heartbeat_at) FROM cluster_node \
-                                 WHERE version LIKE '0.1.0%' ORDER BY id");
-    let rows: Vec<_> = tx.stream(SERVERS.text(kind)).try_collect().await?;
-    for row in rows {
-        if row.int(1)? < STOPPED_AFTER_MILLIS {
-            return row.text(0).map(Some);
-        }
+    const LATEST: Sql = timed!("SELECT name, ABS(" now " - heartbeat_at) AS silent_millis, id FROM cluster_node \
+                                WHERE version LIKE '0.1.0%' ORDER BY silent_millis LIMIT 1");
+    let rows: Vec<_> = tx.stream(LATEST.text(kind)).try_collect().await?;
+    let Some(row) = rows.first() else { return Ok(()) };
+
+    let server = row.text(0)?;
+    if row.int(1)? < STOPPED_AFTER_MILLIS {
+        return Err(SchemaError::NeedsOfflineUpgrade { server }.into());
     }
-    Ok(None)
+    if kind.is_shared() {
+        let id = row.int(2)?;
+        return Err(SchemaError::UnconfirmedShutdown { server, id }.into());
+    }
+    Ok(())
 }
 
 /// The release that the missing migrations need, if programs that know only the present tables are too old for them.
