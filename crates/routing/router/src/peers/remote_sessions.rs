@@ -279,7 +279,8 @@ mod tests {
 
     #[test]
     fn waiting_for_senders_ends_after_earlier_lookups_have_sent() {
-        let (remote_sessions, events) = (RemoteSessions::default(), parking_lot::Mutex::new(Vec::new()));
+        let remote_sessions = RemoteSessions::default();
+        let events = Mutex::new(Vec::new());
         std::thread::scope(|threads| {
             let routing_guard = remote_sessions.routing_guard("romeo@localhost");
             let waiting = threads.spawn(|| {
