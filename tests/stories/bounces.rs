@@ -1,4 +1,4 @@
-//! XEP-0198: no count covers a bounced message unless its sender has the bounce.
+//! XEP-0198: acknowledgements of messages that bounce.
 
 use testkit::{
     server::{HOST, Server},
@@ -22,12 +22,12 @@ async fn acknowledgement_does_not_overtake_a_bounce() {
 }
 
 #[tokio::test]
-async fn resumption_counts_a_bounced_message_only_if_the_bounce_arrived() {
+async fn resumption_counts_a_rejected_message_unless_its_bounce_may_be_lost() {
     let server = Server::start().await;
     for message in rejected_messages() {
         for (has_arrived, outcome, handled) in [
             (true, "resumed", Some("1")),
-            (false, "resumed", Some("0")),
+            (false, "resumed", Some("1")),
             (true, "failed", Some("1")),
             (false, "failed", None),
         ] {

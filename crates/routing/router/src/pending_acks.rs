@@ -8,11 +8,14 @@
 //! | queued | stops before the message | stops before the message | stops before the message |
 //! | written | no limit, as it follows the bounce | stops before the message | has no count |
 //! | acknowledged | no limit | no limit | no limit |
+//!
+//! Only temporary errors (type `wait`, RFC 6120 §8.3.2) limit `<resumed/>`. Resending a permanently rejected message is
+//! futile, and an oversized one would end every resumed stream. Its bounce is retransmitted like any other stanza.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
-use protocol::{Kind, Stanza};
+use protocol::{ErrorType, Kind, Stanza, StanzaError};
 use tokio::sync::Notify;
 
 use crate::{Delivery, Router, Session};
@@ -53,6 +56,7 @@ struct PendingStanza {
 struct Bounce {
     message: StanzaNumber,
     is_written: bool,
+    is_temporary: bool,
 }
 
 impl PendingAcks {
@@ -101,6 +105,7 @@ impl PendingAcks {
             state.bounces.push(Bounce {
                 message,
                 is_written: false,
+                is_temporary: StanzaError::of(&delivery.stanza).is_some_and(|error| error.kind == ErrorType::Wait),
             });
             delivery.bounced = Some(message);
         }
@@ -137,7 +142,7 @@ impl PendingAcks {
     /// pending ones. The client sends those again, with the same numbers.
     pub fn rewind(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
-        let count = state.count_before_bounces(received, |_| true);
+        let count = state.count_before_bounces(received, |bounce| bounce.is_temporary);
         state.queue.clear();
         state.bounces.clear();
         state.era = state.era.wrapping_add(1);
@@ -383,6 +388,25 @@ mod tests {
         assert_eq!(pending_acks.count_for_answer(3), 2, "the second commit is due");
         assert!(pending_acks.settle(second));
         assert_eq!(pending_acks.count(3), 3);
+    }
+
+    #[test]
+    fn resumption_stops_only_before_a_missing_temporary_bounce() {
+        for (kind, has_arrived, handled) in [
+            (ErrorType::Wait, false, 1),
+            (ErrorType::Wait, true, 3),
+            (ErrorType::Modify, false, 3),
+        ] {
+            let pending_acks = PendingAcks::default();
+            let error = StanzaError::new(protocol::Condition::PolicyViolation).of_type(kind);
+            let bounce = Stanza::message(protocol::MessageType::Chat).bounce(&error);
+            let delivery = pending_acks.bounce_latest(Some(2), bounce.expect("a chat message can bounce"));
+            pending_acks.mark_written(&delivery);
+            if has_arrived {
+                pending_acks.confirm(&delivery);
+            }
+            assert_eq!(pending_acks.rewind(3), handled, "{kind:?}, arrived: {has_arrived}");
+        }
     }
 
     #[test]
