@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
+use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
 use super::{
@@ -75,6 +75,10 @@ impl Inbound {
             };
             let trace = is_copy.then(|| self.tracer.trace_of(stanza));
             if self.deliver_to(router, node, &session, position, own, trace) {
+                // XEP-0280 §6.1: only the session's node knows whether an error answers a carbon-copied message.
+                if !is_copy && hops == 0 && stanza.kind == Kind::Message(MessageType::Error) {
+                    router.carbons.copy_error(router, &session, stanza);
+                }
                 taken_by = Some(session);
             } else if position.row.is_some() {
                 self.device_hooks.recipient_gone(router, &session.jid, stanza);
