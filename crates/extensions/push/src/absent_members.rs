@@ -206,24 +206,23 @@ impl AbsentMembers {
             // Only a session's own node knows its rooms, so that node decides whether to wake its device.
             let elsewhere = self.session_table.remote_sessions(&account.jid);
             let mut remote_resources = elsewhere.iter().filter_map(|entry| entry.jid.resource());
-            if remote_resources.any(|resource| account.has_push(resource)) {
+            // The recipient's node also wakes offline devices, because only it recognizes the user's own nickname.
+            let is_delegated = elsewhere.iter().any(|entry| entry.jid == *to)
+                && sessions.iter().all(|session| session.jid != *to)
+                && !account.push_devices(|_| true).is_empty();
+            if is_delegated || remote_resources.any(|resource| account.has_push(resource)) {
                 router
                     .context()
                     .send_to_nodes(notifications::NAME, [&account.jid], message);
             }
 
-            let here = sessions.iter().filter(|session| is_in_room_of(session, from));
-            let present = here
-                .map(|session| &session.jid)
-                .chain(elsewhere.iter().map(|entry| &entry.jid));
-            let present: Vec<&str> = present.filter_map(Jid::resource).collect();
-            self.waker
-                .wake_devices(router, account, message, |resource| present.contains(&resource));
+            self.wake_absent(router, account, message, &sessions, !is_delegated);
         }
         Verdict::Continue
     }
 
     /// Wakes the devices whose sessions on this node are not in the room, for a message that another node has routed.
+    /// If the recipient is on this node, also wakes the devices without a session.
     pub(crate) fn wake_local_sessions(&self, router: &Arc<Router>, account: &Arc<Account>, message: &Stanza) {
         let Some(from) = &message.from else { return };
         let sessions = self.directory.sessions(account.jid.as_str());
@@ -232,10 +231,32 @@ impl AbsentMembers {
             return;
         }
 
+        let has_recipient = sessions.iter().any(|session| message.to.as_ref() == Some(&session.jid));
+        self.wake_absent(router, account, message, &sessions, has_recipient);
+    }
+
+    /// Wakes the devices whose local `sessions` are not in the room, and optionally those without a session on any node.
+    fn wake_absent(
+        &self,
+        router: &Arc<Router>,
+        account: &Arc<Account>,
+        message: &Stanza,
+        sessions: &[Arc<Session>],
+        includes_offline: bool,
+    ) {
+        let Some(from) = &message.from else { return };
+        let elsewhere = self.session_table.remote_sessions(&account.jid);
+        let is_offline = |resource: &str| {
+            sessions.iter().all(|session| session.jid.resource() != Some(resource))
+                && elsewhere.iter().all(|entry| entry.jid.resource() != Some(resource))
+        };
+
         let absent = sessions.iter().filter(|session| !is_in_room_of(session, from));
         let absent: Vec<&str> = absent.filter_map(|session| session.jid.resource()).collect();
-        self.waker
-            .wake_devices(router, account, message, |resource| !absent.contains(&resource));
+        self.waker.wake_devices(router, account, message, |resource| {
+            let is_woken = absent.contains(&resource) || (includes_offline && is_offline(resource));
+            !is_woken
+        });
     }
 
     /// `present` has the full JIDs of the account that are in the room.
