@@ -25,6 +25,9 @@ const CACHE_TIME: Duration = Duration::from_secs(10);
 /// Time for which a full quota is not counted again. So a flood of messages for a full account does not become a flood
 /// of queries.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
+/// Recounts in a burst that must find no room before [`RECOUNT_INTERVAL`] applies in a cluster. [`Quota::forget`] is
+/// node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
+const CLUSTER_RECOUNTS: usize = 8;
 /// Number of recounts for which a stranger's message waits for the acknowledgements of clients.
 const WAITS_MAX: usize = 8;
 /// Time for the database to count.
@@ -59,6 +62,8 @@ struct Count {
     counted_at: Option<Instant>,
     /// Messages since then. Some of them may be delivered already.
     added: HashMap<Part, LogUsage>,
+    /// Recounts that found no room since the last pause of [`RECOUNT_INTERVAL`].
+    full_recounts: usize,
     /// Strangers that have most of their shares, each with its parts.
     holders: Vec<(Jid, Vec<Part>)>,
     /// Shares for which a message has waited in vain. The next ones do not wait.
@@ -206,8 +211,18 @@ impl Cached {
         if let Some(has_room) = try_take() {
             return Ok(has_room);
         }
+        let is_burst = self.count.lock().is_newer_than(RECOUNT_INTERVAL);
         self.recount(cx, account, settings).await?;
-        Ok(self.count.lock().take(demand))
+
+        let mut count = self.count.lock();
+        let has_room = count.take(demand);
+        if !is_burst {
+            count.full_recounts = 0;
+        }
+        if !has_room {
+            count.full_recounts += 1;
+        }
+        Ok(has_room)
     }
 
     /// Counts the stored messages. If the database does not answer, the messages in flight are taken for all of them for
@@ -227,6 +242,10 @@ impl Cached {
         let mut count = self.count.lock();
         (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
         count.holders = stored.holders;
+        if result.is_err() {
+            // Do not make every queued sender wait for a failing database.
+            count.full_recounts = CLUSTER_RECOUNTS;
+        }
         count.added.retain(|part, added| {
             let included = included.get(part).copied().unwrap_or_default();
             (added.rows, added.bytes) = (added.rows - included.rows, added.bytes - included.bytes);
@@ -279,6 +298,9 @@ impl Count {
     fn try_take(&mut self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> Option<bool> {
         if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, demand, settings) && self.take(demand) {
             return Some(true);
+        }
+        if !cx.is_standalone() && self.full_recounts < CLUSTER_RECOUNTS {
+            return None;
         }
         let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !demand.fits(|part| self.counted(part));
         is_full.then_some(false)
