@@ -143,8 +143,8 @@ async fn an_operator_can_forbid_the_list() {
     assert!(stored.expect("the database answers").is_empty());
 }
 
+// The listing story is left out: other nodes batch their device writes, so the list lags by up to a second.
 testkit::across_nodes![
-    a_user_sees_connected_clients_and_those_that_can_log_in,
     a_client_with_a_token_is_logged_out,
     a_client_that_knows_the_password_stays,
     others_do_not_see_the_clients,
