@@ -10,9 +10,13 @@ const BOT: &str = "bot@localhost/bot";
 
 /// A client of a young account that may write to two new recipients in an hour.
 async fn young(harness: &Harness) -> Client {
-    let account = harness.young_account("bot@localhost").await;
-    account.set_young_limits(Some(YoungLimits::of_account(jiff::Timestamp::MAX, 2)));
-    harness.online(BOT).await
+    harness.young_account("bot@localhost").await;
+    let client = harness.online(BOT).await;
+
+    // As in a real login, the limits are set on the client's own node.
+    let limits = YoungLimits::of_account(jiff::Timestamp::MAX, 2);
+    client.session.account.set_young_limits(Some(limits));
+    client
 }
 
 fn chat(to: &str) -> String {
