@@ -76,8 +76,8 @@ async fn accounts_announce_their_ids() {
     assert!(answer.contains("<feature var='urn:xmpp:sid:0'/>"), "{answer}");
 }
 
+// Not `a_message_that_is_not_stored_has_no_id`: a storable message for another node is always logged.
 testkit::across_nodes![
     a_message_has_the_same_id_live_and_whenever_it_comes_again,
     all_clients_of_an_account_get_the_same_id,
-    a_message_that_is_not_stored_has_no_id,
 ];

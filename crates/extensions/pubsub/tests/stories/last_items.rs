@@ -296,10 +296,10 @@ async fn a_client_that_changes_its_features_again_and_again_gets_last_items_once
     );
 }
 
+// Not `a_hash_is_asked_for_once`: each node has its own capabilities cache.
 testkit::across_nodes![
     subscribers_get_the_last_item_when_they_come_online,
     a_new_contact_gets_the_last_items,
-    a_hash_is_asked_for_once,
     a_wrong_answer_counts_for_its_sender_alone,
     a_notice_waits_until_the_client_has_answered,
     a_client_that_changes_its_features_again_and_again_gets_last_items_once,
