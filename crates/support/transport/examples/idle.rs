@@ -135,6 +135,7 @@ async fn measure(stream: &str, connections: usize) {
 
 async fn connect(client: &TlsClient, address: &str) -> Io {
     let socket = TcpStream::connect(address).await.unwrap();
+    socket.set_nodelay(true).unwrap();
     let target = TlsTarget {
         domain: "localhost",
         alpn: None,
