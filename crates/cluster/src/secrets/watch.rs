@@ -1,12 +1,9 @@
 //! Periodic check that this server has the database's encryption key.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use i18n::{Text, text};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::secrets::{KeyFile, KeyId, KeyPepper, KeyStore, SealError, Sealing, SecretKey};
 

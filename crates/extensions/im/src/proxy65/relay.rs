@@ -1,14 +1,11 @@
 //! Passes on a file from one client to another.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Duration};
 
 use base::limits::{Rate, RateLimit};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use transport::{Socket, limit_unsent_bytes};
 
@@ -39,6 +36,6 @@ async fn copy(mut from: ReadHalf<Socket>, mut to: WriteHalf<Socket>, rate: Rate)
             return to.shutdown().await;
         }
         to.write_all(&buffer[..count]).await?;
-        sleep(limit.spend(Instant::now(), count)).await;
+        sleep(limit.spend(Instant::now().into_std(), count)).await;
     }
 }
