@@ -159,7 +159,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
             "sqlx",
             "debug",
             "5",
-            "The part must be one of acme, api, archive, auth, bosh, c2s",
+            "The part must be one of acme, api, archive, auth, backup, bosh, c2s",
         ),
         ("c2s=trace,sqlx", "debug", "5", "The part must be one of"),
         ("c2s", "loud", "5", "The level must be error"),
