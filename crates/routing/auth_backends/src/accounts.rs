@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Attempts to change an account that other logins change at the same time.
-const ATTEMPTS: usize = 5;
+pub(crate) const ATTEMPTS: usize = 5;
 
 /// The last answers about a person: [`SourceLink::data`].
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
@@ -267,16 +267,16 @@ impl Sources {
 
     /// Stores the result of [`Existing::with_identities`], unless the account has changed since it was read.
     pub(crate) async fn store(&self, from: &Existing, to: &Existing) -> Result<(), SourceError> {
-        if from.link == to.link
-            || self
-                .storage
-                .accounts()
-                .relink(from.id, &from.link, &to.link, None)
-                .await?
-        {
+        if self.try_store(from, to).await? {
             return Ok(());
         }
         Err(changed_meanwhile())
+    }
+
+    /// Like [`Self::store`], but returns false if the account has changed.
+    pub(crate) async fn try_store(&self, from: &Existing, to: &Existing) -> Result<bool, SourceError> {
+        let accounts = self.storage.accounts();
+        Ok(from.link == to.link || accounts.relink(from.id, &from.link, &to.link, None).await?)
     }
 
     /// Handles a user whom a sync found missing, replaced or `disabled`. A disabled user's identity is stored, so that
@@ -407,6 +407,6 @@ pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..8])
 }
 
-fn changed_meanwhile() -> SourceError {
+pub(crate) fn changed_meanwhile() -> SourceError {
     text!("an account was changed at the same time; try again").into()
 }

@@ -7,7 +7,7 @@ use protocol::Jid;
 
 use crate::{
     Answer, SourceError, Sources,
-    accounts::{Remembered, known_name},
+    accounts::{ATTEMPTS, Remembered, changed_meanwhile, known_name},
     identity::Approval,
     registry::{Existing, Order},
     source::Source,
@@ -28,6 +28,16 @@ impl Sources {
     /// If the backend, the account or the user does not exist, or an earlier backend has the account.
     #[crate::boxed]
     pub async fn relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<(), SourceError> {
+        for _ in 0..ATTEMPTS {
+            if self.try_relink(source, jid, name).await? {
+                return Ok(());
+            }
+        }
+        Err(changed_meanwhile())
+    }
+
+    /// Returns false if a concurrent login or sync changed the account, in which case all checks must be repeated.
+    async fn try_relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<bool, SourceError> {
         let order = self.order(jid.domain());
         let source = backend(&order, source)?;
         if let Some(name) = name
@@ -43,7 +53,7 @@ impl Sources {
 
         let approved = self.approved(source, &account, name);
         if !source.checks_passwords {
-            return self.store(&account, &approved).await;
+            return self.try_store(&account, &approved).await;
         }
 
         let wanted = match name {
@@ -54,8 +64,11 @@ impl Sources {
             return Err(text!("this name was not found in the source").into());
         };
         self.require_identity(source, jid, Some(&approved), &person).await?;
-        self.store(&account, &approved).await?;
-        self.admit(source, jid, Some(approved), &person).await.map(drop)
+        if !self.try_store(&account, &approved).await? {
+            return Ok(false);
+        }
+        self.admit(source, jid, Some(approved), &person).await?;
+        Ok(true)
     }
 
     /// Lets each account that is linked to a rebuilt backend accept one new ID under its present name, within 7 days.

@@ -77,6 +77,17 @@ async fn relink_accepts_one_new_identity_and_ends_old_tokens() {
 }
 
 #[tokio::test]
+async fn relink_survives_a_concurrent_change_to_the_account() {
+    let (world, _provider) = start(&[("accounts_of", "local")]).await;
+    world.make_owner("romeo").await;
+    let romeo = jid("romeo");
+
+    let relink = |name| world.sources.relink("oidc", &romeo, Some(name));
+    let results = tokio::join!(relink("romeo"), relink("Romeo"), relink("ROMEO"));
+    assert_eq!(results, (Ok(()), Ok(()), Ok(())));
+}
+
+#[tokio::test]
 async fn relink_needs_the_exact_name_of_a_twin() {
     const TWIN: &str = "romeo@hearth.test";
     let world = World::new().await;
