@@ -162,7 +162,7 @@ mod tests {
         let record = |_: &mut Scrape| {
             [7, 5]
                 .into_iter()
-                .for_each(|total| crate::metrics::PANICS.raise_to(total))
+                .for_each(|total| crate::metrics::PANICS.raise_to(total));
         };
         check(record, &["hearth_panics_total 7"]);
     }
