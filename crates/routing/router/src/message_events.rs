@@ -124,7 +124,7 @@ impl MessageEvents {
     /// Writes the event of a message that has no row. Its acknowledgement waits for that.
     ///
     /// # Errors
-    /// As [`message_store::append`].
+    /// If the message log cannot queue the event.
     pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
         let then = message_store::settling(flow.ack_guard());
