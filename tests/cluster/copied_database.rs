@@ -31,7 +31,7 @@ async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
     let mut thief = Fleet::prepare_on(copy.url(), 1)?;
     // It serves clients when the lease in its copy has ended. It is alone in a cluster of its own then. With the default
     // it would first wait for 11 minutes, in case the other servers work without their database.
-    thief.set(1, "HEARTH_PROPERTIES__CLUSTER__DATABASE_AWAY_SECS", "0")?;
+    thief.set(1, "HEARTH_PROPERTIES__CLUSTER__DATABASE_OUTAGE_GRACE_SECS", "0")?;
     thief.start_all()?;
     thief.wait_members(1, TIMEOUT).await?;
     fleet.wait_members(2, TIMEOUT).await?;

@@ -56,7 +56,7 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
             &receiver.url,
             "--types",
             types,
-            "--texts",
+            "--include-bodies",
         ],
     )?;
     fleet.run(1, &["property", "set", "muc.user_rate_per_second", "1000"])?;

@@ -67,7 +67,7 @@ async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Dur
     let (people, jids) = fleet.log_in_contacts(names).await?;
     // On a busy machine a server may take longer than usual to rejoin. Its clients should stay connected.
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "60"])?;
-    fleet.run(1, &["property", "set", "cluster.send_clients_away", "false"])?;
+    fleet.run(1, &["property", "set", "cluster.disconnect_clients_early", "false"])?;
     // And there may be more messages for them than an account may store from one sender.
     fleet.run(1, &["property", "set", "offline.quota_messages", "100000"])?;
     let node_ids = node_ids(&fleet)?;

@@ -28,7 +28,7 @@ async fn failed_logins_at_two_servers_are_added_up_and_forgotten_together() -> R
     for number in [1, 2] {
         fleet.set(
             number,
-            "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_ADDRESS",
+            "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP",
             &ACCOUNTS_MAX.to_string(),
         )?;
     }

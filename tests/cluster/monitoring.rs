@@ -99,7 +99,7 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warning() -> Result<()> {
     let mut fleet = Fleet::prepare(Kind::Sqlite, 1).await?;
-    fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__MAX_PER_ADDRESS", "2")?;
+    fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__MAX_PER_IP", "2")?;
     fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__UNLIMITED", "192.0.2.1")?;
     fleet.start_all()?;
     fleet.add_accounts(&["juliet", "romeo"])?;

@@ -71,7 +71,7 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
     fleet.run(1, &["property", "set", "c2s.bytes_per_second", "0"])?;
     fleet.run(1, &["property", "set", "offline.policy", "always"])?;
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "120"])?;
-    fleet.run(1, &["property", "set", "cluster.send_clients_away", "false"])?;
+    fleet.run(1, &["property", "set", "cluster.disconnect_clients_early", "false"])?;
     let mut juliet = fleet.go_online(2, "juliet").await?;
     let mut senders = Vec::new();
     for name in &names[1..] {

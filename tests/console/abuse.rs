@@ -85,7 +85,7 @@ async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Re
         ensure!(shown.json()["lock"].is_object());
 
         fixture.hearth(&["account", "lock", &carol])?;
-        let printed = fixture.hearth(&["account", "lock", &carol, "--remove-waiting"])?;
+        let printed = fixture.hearth(&["account", "lock", &carol, "--delete-pending"])?;
         assert_eq!(printed.trim(), format!("{carol} is stopped; removed 1 waiting message"));
         Ok(())
     })

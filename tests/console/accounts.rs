@@ -78,7 +78,7 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
     // The property applies at once.
     let other = json!({ "jid": format!("\u{430}l\u{456}ce@{DOMAIN}"), "password": PASSWORD });
     program.post("/accounts", &other).is(409);
-    fixture.hearth(&["property", "set", "accounts.refuse_lookalikes", "false"])?;
+    fixture.hearth(&["property", "set", "accounts.reject_lookalikes", "false"])?;
     program.post("/accounts", &other).is(201);
     Ok(())
 }

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Variable that names the directory with the client.
-const DIRECTORY: &str = "HEARTH_HTTP__CHAT_PAGE_DIRECTORY";
+const DIRECTORY: &str = "HEARTH_HTTP__WEB_CLIENT_DIRECTORY";
 /// Header of browsers when they open a page.
 const HTML: (&str, &str) = ("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8");
 
@@ -158,7 +158,7 @@ fn a_ticket_from_the_console_opens_the_chat_once_and_only_after_a_recent_passwor
     );
 
     let mut console = fixture.logged_in("reader");
-    fixture.hearth(&["property", "set", "console.proof_lasts_secs", "0"])?;
+    fixture.hearth(&["property", "set", "console.reauth_interval_secs", "0"])?;
     eventually(|| ticket_of(&mut console).is_empty())
 }
 
@@ -200,7 +200,7 @@ fn the_page_can_be_turned_off() -> Result<()> {
     write_package(directory.path())?;
     let home = home()?
         .with(DIRECTORY, &directory.path().display().to_string())
-        .with("HEARTH_PROPERTIES__HTTP__CHAT_PAGE", "false");
+        .with("HEARTH_PROPERTIES__HTTP__WEB_CLIENT", "false");
     let fixture = Fixture::over(home, None)?;
     let mut guest = fixture.guest()?;
     for path in ["/chat", "/chat/99.1.0/converse.min.js"] {

@@ -139,7 +139,7 @@ fn warnings_follow_a_changed_certificate_and_the_checks_can_be_repeated() -> Res
 #[test]
 fn the_overview_says_that_the_last_backup_failed() -> Result<()> {
     let home = fixture::home()?
-        .with("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1")
+        .with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")
         .with("HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none");
     let fixture = Fixture::over(home, None)?;
     let mut owner = fixture.logged_in("owner");
@@ -164,7 +164,7 @@ fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
         .post("/", "/accounts/new", &fields)
         .confirms(&format!("/accounts/sixth@{DOMAIN}"), "The account was created.");
     until_warnings(&mut owner, |shown| shown.contains(ADVICE))?;
-    fixture.hearth(&["property", "set", "backup.every_days", "1"])?;
+    fixture.hearth(&["property", "set", "backup.interval_days", "1"])?;
     until_warnings(&mut owner, |shown| !shown.contains(ADVICE))?;
     Ok(())
 }

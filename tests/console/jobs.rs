@@ -14,19 +14,19 @@ fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<(
             .unwrap_or_default()
             .to_owned()
     };
-    eventually(|| line(&fixture, "Delete old entries of the audit log").ends_with(" done"))?;
-    assert!(line(&fixture, "Make backups").ends_with(" -"), "it is turned off");
+    eventually(|| line(&fixture, "Prune the audit log").ends_with(" done"))?;
+    assert!(line(&fixture, "Create backups").ends_with(" -"), "it is turned off");
 
-    for (name, value) in [("backup.directory", "/dev/null/backups"), ("backup.every_days", "1")] {
+    for (name, value) in [("backup.directory", "/dev/null/backups"), ("backup.interval_days", "1")] {
         fixture.hearth(&["property", "set", name, value])?;
     }
     // Jobs run at the start.
     fixture.server = fixture.server.stop()?.0.start()?;
-    eventually(|| line(&fixture, "Make backups").contains("FAILED: /dev/null/backups cannot be created"))?;
+    eventually(|| line(&fixture, "Create backups").contains("FAILED: /dev/null/backups cannot be created"))?;
     let page = fixture.logged_in("owner").get("/jobs");
     let first = page.body.split("<tr>").nth(2).unwrap_or_default();
     assert!(
-        first.contains("Make backups") && first.contains("/dev/null/backups cannot be created"),
+        first.contains("Create backups") && first.contains("/dev/null/backups cannot be created"),
         "{first}"
     );
     Ok(())

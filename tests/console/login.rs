@@ -112,7 +112,7 @@ fn a_failed_login_does_not_reveal_whether_the_account_exists_or_is_an_administra
 
 /// A server that blocks an address after failed logins to three accounts, and a browser there that has just tried them.
 fn blocked_browser() -> Result<(Fixture, Browser)> {
-    let fixture = Fixture::start_with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_ADDRESS", "3")?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "3")?;
     let mut browser = fixture.stranger();
     // An old password that a browser has saved counts once.
     for _ in 0..5 {

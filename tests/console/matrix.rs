@@ -328,7 +328,7 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
 
 #[test]
 fn critical_actions_require_the_password_again_and_others_do_not() -> Result<()> {
-    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__PROOF_LASTS_SECS", "0")?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
     for (method, path, access) in EXPECTED {
         if *method != "POST" || ENDS_LOGIN.contains(path) {

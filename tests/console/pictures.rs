@@ -36,7 +36,7 @@ const PEOPLE: [&str; 12] = [
 async fn make_the_pictures_of_the_manual() -> Result<()> {
     let mut fleet = Fleet::with(3, |number, home| {
         home.with("HEARTH_NODE_NAME", &format!("chat{number}"))
-            .with("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1")
+            .with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")
     })
     .await?;
     let (home, issued) = (fleet.servers[0].home(), Authority::new()?.issue(&[DOMAIN])?);

@@ -46,12 +46,12 @@ async fn administrators_see_and_delete_published_data() -> Result<()> {
         owner.get(&of_host).says(200, "news");
 
         let program = fixture.program("owner", &["owner"]);
-        let items = program.get(&format!("/published/{alice}/notes")).is(200).json();
+        let items = program.get(&format!("/pubsub/{alice}/notes")).is(200).json();
         let xml = items["xml"].as_str().unwrap_or_default();
         assert!(xml.contains("Buy milk"), "{xml}");
         // Administrators who do not own the server cannot read the data.
         let chief = fixture.program("chief", &["host", "--host", DOMAIN]);
-        chief.get(&format!("/published/{alice}/notes")).is(403);
+        chief.get(&format!("/pubsub/{alice}/notes")).is(403);
 
         let notes = format!("{page}/node?node=notes");
         owner.get(&notes).says(200, &alice);
@@ -69,7 +69,7 @@ async fn administrators_see_and_delete_published_data() -> Result<()> {
         deleted.confirms(&of_host, "The data was deleted.");
         owner.get(&of_host).says(200, "Nothing is published here.");
 
-        let listed: Value = serde_json::from_str(&fixture.hearth(&["published", "list", &alice, "--json"])?)?;
+        let listed: Value = serde_json::from_str(&fixture.hearth(&["pubsub", "list", &alice, "--json"])?)?;
         let names: Vec<&Value> = listed
             .as_array()
             .into_iter()
@@ -77,8 +77,8 @@ async fn administrators_see_and_delete_published_data() -> Result<()> {
             .map(|node| &node["name"])
             .collect();
         assert_eq!(names, [&json!("<b>plans")]);
-        fixture.hearth(&["published", "delete", &alice, "<b>plans"])?;
-        assert_eq!(program.get(&format!("/published/{alice}")).json()["nodes"], json!([]));
+        fixture.hearth(&["pubsub", "delete", &alice, "<b>plans"])?;
+        assert_eq!(program.get(&format!("/pubsub/{alice}")).json()["nodes"], json!([]));
         owner.get("/audit?act=published.delete").says(200, "notes");
         Ok(())
     })

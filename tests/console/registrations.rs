@@ -60,7 +60,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
             "import"
         );
         for (network, expected) in [("127.0.0.9/24", 3), ("192.0.2.0/24", 0)] {
-            let listed = fixture.hearth(&["registration", "list", "--waiting", "--from", network])?;
+            let listed = fixture.hearth(&["registration", "list", "--pending", "--from", network])?;
             assert_eq!(listed.matches("open-registration").count(), expected, "{listed}");
         }
 

@@ -109,7 +109,7 @@ async fn administrators_find_rooms_without_an_archive_and_enable_it() -> Result<
     let expect_listed = |console: &mut Browser, is_listed: bool| {
         for list in [
             fixture.hearth(&["room", "list", "--without-archive"])?,
-            fixture.hearth(&["room", "list", "--without-archive", "--by", "occupants"])?,
+            fixture.hearth(&["room", "list", "--without-archive", "--sort", "occupants"])?,
             api.get("/rooms?without_archive=true").json().to_string(),
             console.get("/rooms?archive=off").body,
         ] {

@@ -40,7 +40,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
             ("E-mail", "<a href=\"/properties/mail.server\">".to_owned()),
             (
                 "how long messages are kept",
-                "<a href=\"/properties/archive.keep_days\">".to_owned(),
+                "<a href=\"/properties/archive.retention_days\">".to_owned(),
             ),
             ("file size", "<a href=\"/properties/files.max_bytes\">".to_owned()),
             (

@@ -123,7 +123,7 @@ fn a_required_second_factor_must_be_set_up_first() -> Result<()> {
 
 #[test]
 fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
-    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__PROOF_LASTS_SECS", "0")?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
     let path = "/administrators/grant";
     let grant = |owner: &mut Browser, more: &[(&str, &str)]| {
@@ -148,7 +148,7 @@ fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
 
 #[test]
 fn with_a_second_factor_critical_actions_require_a_code_too() -> Result<()> {
-    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__PROOF_LASTS_SECS", "0")?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
     let (_, codes) = enrol(&mut owner);
     let remove = |owner: &mut Browser, more: &[(&str, &str)]| owner.post("/me", "/me/second-factor/remove", more);

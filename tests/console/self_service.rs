@@ -119,7 +119,7 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
         "password_type=plain",
         "password_query=SELECT password FROM users WHERE name = ?",
     ];
-    fixture.hearth(&[&["source", "set", DOMAIN, "sql"][..], &settings].concat())?;
+    fixture.hearth(&[&["auth-backend", "set", DOMAIN, "sql"][..], &settings].concat())?;
     fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
     let check = |guest: &mut Browser, path| {
@@ -145,7 +145,7 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
         .get("/account")
         .says(200, "Your organisation manages your password");
 
-    fixture.hearth(&["source", "set", DOMAIN, "sql", "url=sqlite:/nowhere/shop.db"])?;
+    fixture.hearth(&["auth-backend", "set", DOMAIN, "sql", "url=sqlite:/nowhere/shop.db"])?;
     check(&mut fixture.guest()?, "/account/login");
     Ok(())
 }
@@ -172,6 +172,6 @@ fn the_page_follows_the_rules_for_chat_clients_and_opens_no_console() -> Result<
         .says(422, "only an administrator");
     fixture.hearth(&["property", "set", "c2s.allowed", "192.0.2.0/24"])?;
     eventually(|| owner.get("/account").status == 403)?;
-    fixture.hearth(&["property", "set", "http.account_page", "false"])?;
+    fixture.hearth(&["property", "set", "http.account_portal", "false"])?;
     eventually(|| owner.get("/account").status == 404)
 }

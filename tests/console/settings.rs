@@ -71,7 +71,7 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
     const ARCHIVE: &str = "/settings/archive";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let lower = [("was:archive.keep_days", "365"), ("archive.keep_days", "30")];
+    let lower = [("was:archive.retention_days", "365"), ("archive.retention_days", "30")];
     let warned = owner.post(ARCHIVE, ARCHIVE, &lower);
     warned.says(
         409,
@@ -79,17 +79,17 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
     );
     assert!(
         fixture
-            .hearth(&["property", "get", "archive.keep_days"])?
+            .hearth(&["property", "get", "archive.retention_days"])?
             .contains("(default)")
     );
 
     // The confirmation of one value is none for a lower one.
-    let confirmation = warned.field("confirmed:archive.keep_days");
+    let confirmation = warned.field("confirmed:archive.retention_days");
     let confirmed = |days| {
         [
-            ("was:archive.keep_days", "365"),
-            ("archive.keep_days", days),
-            ("confirmed:archive.keep_days", confirmation.as_str()),
+            ("was:archive.retention_days", "365"),
+            ("archive.retention_days", days),
+            ("confirmed:archive.retention_days", confirmation.as_str()),
         ]
     };
     owner
@@ -98,7 +98,7 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
     owner
         .post(ARCHIVE, ARCHIVE, &confirmed("30"))
         .confirms(ARCHIVE, "The settings were saved.");
-    let property = "/properties/archive.keep_days";
+    let property = "/properties/archive.retention_days";
     owner
         .post(property, property, &[("value", "7")])
         .says(409, "older than 7 days");
@@ -108,18 +108,22 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
 
     // Undo and reset can delete messages, too.
     let undo = "/history/undo";
-    let id = owner.get("/history?name=archive.keep_days").field("id");
+    let id = owner.get("/history?name=archive.retention_days").field("id");
     owner
         .post("/history", undo, &[("id", id.as_str())])
         .says(409, "older than 30 days");
     owner
         .post("/history", undo, &[("id", id.as_str()), ("confirmed", "yes")])
         .confirms(property, "The change was undone.");
-    fixture.hearth(&["property", "set", "archive.keep_days", "0"])?;
-    let unset = "/properties/archive.keep_days/unset";
+    fixture.hearth(&["property", "set", "archive.retention_days", "0"])?;
+    let unset = "/properties/archive.retention_days/unset";
     owner.post(property, unset, &[]).says(409, "older than 365 days");
-    assert!(fixture.hearth(&["property", "unset", "archive.keep_days"]).is_err());
-    let reset = fixture.hearth(&["property", "unset", "archive.keep_days", "--yes"])?;
+    assert!(
+        fixture
+            .hearth(&["property", "unset", "archive.retention_days"])
+            .is_err()
+    );
+    let reset = fixture.hearth(&["property", "unset", "archive.retention_days", "--yes"])?;
     assert!(reset.contains("(default)"), "{reset}");
     Ok(())
 }

@@ -49,7 +49,7 @@ impl Organisation {
         home.hearth(&["cluster", "enable"], "")?;
         home.hearth(&["property", "set", "http.public_url", &users], "")?;
         home.hearth(
-            &[&["source", "set", DOMAIN, "oidc"][..], &settings].concat(),
+            &[&["auth-backend", "set", DOMAIN, "oidc"][..], &settings].concat(),
             CLIENT_SECRET,
         )?;
         for server in &fleet.servers {
@@ -62,7 +62,7 @@ impl Organisation {
     fn compare(&self) -> Result<String> {
         self.fleet.servers[1]
             .home()
-            .hearth(&["source", "compare", DOMAIN, "oidc"], "")
+            .hearth(&["auth-backend", "sync", DOMAIN, "oidc"], "")
     }
 
     fn sign_on(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Answer> {
@@ -324,9 +324,10 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     organisation
         .sign_on(&mut web(first), "kim", "/")?
         .says(403, "this name used to belong to someone else");
-    first
-        .home()
-        .hearth(&["source", "relink", DOMAIN, "oidc", "--account", "kim@localhost"], "")?;
+    first.home().hearth(
+        &["auth-backend", "relink", DOMAIN, "oidc", "--account", "kim@localhost"],
+        "",
+    )?;
     organisation.sign_on(&mut web(first), "kim", "/")?.redirects_to("/");
     Ok(())
 }
@@ -346,7 +347,7 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     let lasts = |secs| {
         server
             .home()
-            .hearth(&["property", "set", "console.proof_lasts_secs", secs], "")
+            .hearth(&["property", "set", "console.reauth_interval_secs", secs], "")
     };
     let compare = |browser: &mut Browser| browser.post("/", "/sources/compare", &[("host", DOMAIN), ("name", "oidc")]);
     lasts("0")?;
@@ -379,7 +380,7 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     server.home().add_account("cto", PASSWORD)?;
     server
         .home()
-        .hearth(&["source", "set", DOMAIN, "oidc", "accounts_of=local"], "")?;
+        .hearth(&["auth-backend", "set", DOMAIN, "oidc", "linked_backends=local"], "")?;
     organisation
         .provider
         .set_person("cto", json!({"groups": ["chat-owners"]}))?;

@@ -82,7 +82,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     send("/sources/edit", &[("password_query", "")]).says(422, "the setting password_query is missing");
     send("/sources/edit", &[("name", "My shop")]).says(422, "lowercase letters");
     assert!(
-        !fixture.hearth(&["source", "list"])?.contains("shop"),
+        !fixture.hearth(&["auth-backend", "list"])?.contains("shop"),
         "tests and errors change nothing"
     );
 
@@ -97,7 +97,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
         .get("/accounts?text=brien")
         .says(200, "<span class=\"chip calm optional\">shop</span>");
 
-    fixture.hearth(&["source", "set", DOMAIN, "shop", "url=sqlite:/nowhere/shop.db"])?;
+    fixture.hearth(&["auth-backend", "set", DOMAIN, "shop", "url=sqlite:/nowhere/shop.db"])?;
     eventually(|| {
         fixture
             .hearth(&["warning", "list"])
@@ -124,7 +124,7 @@ fn a_secret_is_never_shown_and_goes_only_to_its_own_server() -> Result<()> {
         fixture
             .server
             .home()
-            .hearth(&[&["source", "set", OTHER, "http"], more].concat(), SECRET)
+            .hearth(&[&["auth-backend", "set", OTHER, "http"], more].concat(), SECRET)
     };
     let refusal = |more: &[&str]| set(more).unwrap_err().to_string();
     assert!(refusal(&["url=http://127.0.0.1:9/", "token=x"]).contains("--file token=FILE"));
@@ -144,7 +144,7 @@ fn a_secret_is_never_shown_and_goes_only_to_its_own_server() -> Result<()> {
         owner.post("/", "/sources/edit", &sent("http://127.0.0.1:9/")).status,
         303
     );
-    let shown = fixture.hearth(&["source", "show", OTHER, "http"])?;
+    let shown = fixture.hearth(&["auth-backend", "show", OTHER, "http"])?;
     assert!(
         shown.contains("timeout_secs=3") && shown.contains(&format!("token={dots}")),
         "{shown}"
@@ -156,7 +156,7 @@ fn a_secret_is_never_shown_and_goes_only_to_its_own_server() -> Result<()> {
 
     fixture.hearth(&["host", "delete", OTHER, "--confirm", OTHER])?;
     assert!(
-        !fixture.hearth(&["source", "list"])?.contains(OTHER),
+        !fixture.hearth(&["auth-backend", "list"])?.contains(OTHER),
         "the sources go with their host"
     );
     Ok(())

@@ -173,7 +173,7 @@ fn console_allowed_holds_for_the_clients_of_a_proxy() -> Result<()> {
 fn spoofed_addresses_do_not_allow_more_guesses() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__HTTP__PROXIES", "127.0.0.1")
-        .with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_ADDRESS", "3");
+        .with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "3");
     let fixture = Fixture::over(home, None)?;
     let mut browser = fixture.stranger();
     let mut statuses = Vec::new();

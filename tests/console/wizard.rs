@@ -113,7 +113,7 @@ async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
-    let home = Home::new()?.with("HEARTH_PROPERTIES__CONSOLE__PROOF_LASTS_SECS", "0");
+    let home = Home::new()?.with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0");
     let server = block_in_place(|| home.start())?;
     block_in_place(|| {
         server.home().add_account("romeo", PASSWORD)?;

@@ -43,7 +43,7 @@ pub(crate) trait Directory {
     /// An attribute with the value that disables a person.
     const DISABLED: (&str, &str);
 
-    /// Arguments of `hearth source set`.
+    /// Arguments of `hearth auth-backend set`.
     fn settings(&self) -> Vec<String>;
     /// Sets attributes of a person.
     async fn replace(&self, name: &str, values: &[(&str, &str)]) -> Result<()>;
@@ -105,7 +105,7 @@ impl<D: Directory> Office<D> {
     /// Also waits for the first comparison, and logs in meanwhile.
     async fn add_source(&self) -> Result<()> {
         let settings = self.directory.settings();
-        let mut command = vec!["source", "set", DOMAIN, "ldap", "--file", "bind_password=-"];
+        let mut command = vec!["auth-backend", "set", DOMAIN, "ldap", "--file", "bind_password=-"];
         command.extend(settings.iter().map(String::as_str));
         self.hearth(&command, &format!("{READER_PASSWORD}\n"))?;
         // The running server reads the new setting a moment later. Then it offers only PLAIN.
@@ -247,7 +247,7 @@ impl<D: Directory> Office<D> {
     /// The report of a new comparison. It fails if that has problems.
     fn compare(&self) -> Result<Value> {
         loop {
-            let command = ["source", "compare", DOMAIN, "ldap", "--json", "--wait-secs=55"];
+            let command = ["auth-backend", "sync", DOMAIN, "ldap", "--json", "--wait-secs=55"];
             let report: Value = serde_json::from_str(&self.hearth(&command, "")?)?;
             // Otherwise an earlier comparison has taken the time.
             if !report.is_null() {

@@ -18,7 +18,7 @@ use super::{
 
 /// Settings with which the automatic backup fails.
 pub const FAILING_BACKUP: [(&str, &str); 2] = [
-    ("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1"),
+    ("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1"),
     ("HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none"),
 ];
 

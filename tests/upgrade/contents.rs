@@ -19,10 +19,10 @@ const UPLOAD: &str = "urn:xmpp:http:upload:0";
 const GREETING: &str = "Grüße, 罗密欧 🌹";
 
 const COMMANDS: &[&str] = &[
-    "property set archive.keep_days 0",
+    "property set archive.retention_days 0",
     "property set muc.archive_days 0",
-    "property set audit.keep_days 36500",
-    "property set files.keep_days 36500",
+    "property set audit.retention_days 36500",
+    "property set files.retention_days 36500",
     "property set files.store database",
     "property set external_services.servers turn:turn.example.org",
     "property set external_services.secret a-secret-of-the-relay",

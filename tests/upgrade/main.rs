@@ -64,7 +64,7 @@ async fn single_accounts_and_rooms_are_restored_from_backups_of_earlier_versions
                 "HEARTH_PROPERTIES__BACKUP__DIRECTORY",
                 &directory.path().to_string_lossy(),
             )
-            .with("HEARTH_PROPERTIES__ARCHIVE__KEEP_DAYS", "0")
+            .with("HEARTH_PROPERTIES__ARCHIVE__RETENTION_DAYS", "0")
             .with("HEARTH_PROPERTIES__MUC__ARCHIVE_DAYS", "0");
         let found = contents::restore_one_by_one(&home.start()?).await;
         found.with_context(|| saved.display().to_string())?;

@@ -35,12 +35,16 @@ pub struct Settings {
     pub task_timeout_secs: u32,
     /// If a server refuses a connection, the others take over without waiting for its timeout. Turn this off if a
     /// firewall refuses connections on behalf of hosts that do not answer.
-    #[property("cluster.trust_refused", "Treat a refused connection as a server failure", restart)]
+    #[property(
+        "cluster.failover_on_connection_refused",
+        "Treat a refused connection as a server failure",
+        restart
+    )]
     #[effects(none)]
     #[default(true)]
     pub trust_refused: bool,
     /// The cluster keeps working for up to this long when none of its servers can reach the database.
-    #[property("cluster.database_away_secs", "Time to continue without the database", range = 0..=DAY, restart)]
+    #[property("cluster.database_outage_grace_secs", "Time to continue without the database", range = 0..=DAY, restart)]
     #[default(600)]
     pub database_away_secs: u32,
     /// How long a server that is cut off from its cluster keeps its clients waiting before it sends them to another
@@ -50,7 +54,10 @@ pub struct Settings {
     pub fence_grace_secs: u32,
     /// A cut-off server skips the rest of its grace period as soon as it knows that the cluster is continuing without
     /// it and that it cannot rejoin.
-    #[property("cluster.send_clients_away", "An excluded server sends its clients away immediately")]
+    #[property(
+        "cluster.disconnect_clients_early",
+        "An excluded server sends its clients away immediately"
+    )]
     #[effects(none)]
     #[default(true)]
     pub sends_clients_away: bool,

@@ -60,7 +60,14 @@ impl Processes {
         )?;
         fleet.run(
             1,
-            &["feed", "set", FEED, "--types", "message.sent,room.message", "--texts"],
+            &[
+                "feed",
+                "set",
+                FEED,
+                "--types",
+                "message.sent,room.message",
+                "--include-bodies",
+            ],
         )?;
         fleet.form_cluster(&[]).await?;
         Ok(Self {

@@ -183,7 +183,7 @@ impl World {
         // However slow the machine is, no timeout must be what ends a stream.
         fleet.set(HOLDER, "HEARTH_PROPERTIES__C2S__NEGOTIATION_SECS", "300")?;
         // Every probe of a revoked credential is a failed login from this machine.
-        fleet.set(HOLDER, "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_ADDRESS", "1000")?;
+        fleet.set(HOLDER, "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "1000")?;
         fleet.start_all()?;
         fleet.run(HOLDER, &["property", "set", "cluster.fence_grace_secs", "60"])?;
         fleet.add_accounts(&[WITNESS])?;

@@ -96,7 +96,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
     let import = [
         "certificate",
         "import",
-        "--everywhere",
+        "--all-nodes",
         "--chain",
         chain.to_str().unwrap(),
     ];

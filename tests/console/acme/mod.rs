@@ -149,7 +149,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
 
     // Without the key for secrets, nothing can be ordered until the data encrypted with it is deleted.
     let secret_key_file = fixture.server.home().data().join("secret.key");
-    ensure!(fixture.hearth(&["certificate", "forget-unreadable"])?.trim() == "deleted: 0");
+    ensure!(fixture.hearth(&["certificate", "delete-unreadable"])?.trim() == "deleted: 0");
 
     // Disabling ACME keeps the certificates, also after a restart.
     owner.post(PAGE, "/certificates/acme/off", &[]).confirms(
@@ -167,7 +167,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     let on = ["property", "set", "acme.enabled", "true"];
     server.home().hearth(&on, "")?;
     server.home().hearth(&["certificate", "acme", "order", DOMAIN], "")?;
-    let forgotten = server.home().hearth(&["certificate", "forget-unreadable"], "")?;
+    let forgotten = server.home().hearth(&["certificate", "delete-unreadable"], "")?;
     ensure!(
         forgotten.trim() == "deleted: 3",
         "two certificates and an account: {forgotten}"
@@ -362,12 +362,28 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     let fixture = fixture(&authority, None)?;
     // The authority's own reason is shown, from the first request on.
     let closed = format!("https://localhost:{port}/closed");
-    let refused = fixture.hearth(&["certificate", "acme", "on", "--directory", &closed, "--host", DOMAIN]);
+    let refused = fixture.hearth(&[
+        "certificate",
+        "acme",
+        "enable",
+        "--directory",
+        &closed,
+        "--host",
+        DOMAIN,
+    ]);
     let told = format!("{:#}", refused.unwrap_err());
     ensure!(told.contains("unauthorized: this directory is closed"), "{told}");
     // This authority has no terms to agree to.
     let directory = format!("https://localhost:{port}/dir");
-    fixture.hearth(&["certificate", "acme", "on", "--directory", &directory, "--host", DOMAIN])?;
+    fixture.hearth(&[
+        "certificate",
+        "acme",
+        "enable",
+        "--directory",
+        &directory,
+        "--host",
+        DOMAIN,
+    ])?;
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, PAGE, "rateLimited: too many new orders recently", TIMEOUT)?;
     let told = fixture.hearth(&["certificate", "acme", "status", "--json"])?;

@@ -111,9 +111,9 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
         &json!({ "role": "owner" }),
         neither,
     );
-    check("PUT", "/sources/other.test/http", &backend, neither);
+    check("PUT", "/auth-backends/other.test/http", &backend, neither);
     let trusting = json!({ "settings": { "trust_names": true } });
-    check("PUT", "/sources/other.test/http", &trusting, neither);
+    check("PUT", "/auth-backends/other.test/http", &trusting, neither);
     check("POST", "/accounts/owner@localhost/password-link", &json!({}), neither);
     check("PUT", "/accounts/owner@localhost/password", &password, neither);
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -138,21 +138,21 @@ fn token_cannot_run_its_own_sql_in_a_backend_test() -> Result<()> {
     let token = permanent_token(&fixture);
     let query = "password_query=SELECT ?";
     fixture.hearth(&[
-        "source",
+        "auth-backend",
         "set",
         DOMAIN,
         "sql",
         "url=postgres://me@127.0.0.1:9/shop",
         query,
     ])?;
-    token.post("/sources/localhost/sql/test", &json!({})).is(200);
+    token.post("/auth-backends/localhost/sql/test", &json!({})).is(200);
 
     for settings in [
         json!({ "url": "sqlite:data/hearth.db" }),
         json!({ "users_query": "SELECT localpart FROM accounts" }),
     ] {
         let request = json!({ "change": { "settings": settings } });
-        token.post("/sources/localhost/sql/test", &request).is(403);
+        token.post("/auth-backends/localhost/sql/test", &request).is(403);
     }
     token.get("/audit?act=source.test").says(200, "SELECT localpart");
     Ok(())
@@ -161,7 +161,7 @@ fn token_cannot_run_its_own_sql_in_a_backend_test() -> Result<()> {
 #[test]
 fn backend_cannot_name_an_unlisted_sqlite_file() -> Result<()> {
     let fixture = Fixture::start()?;
-    let set = |url: &str| fixture.hearth(&["source", "set", DOMAIN, "sql", url, "password_query=SELECT ?"]);
+    let set = |url: &str| fixture.hearth(&["auth-backend", "set", DOMAIN, "sql", url, "password_query=SELECT ?"]);
     set("url=postgres://me@127.0.0.1:9/shop")?;
 
     let error = set("url=sqlite:/srv/other.db").unwrap_err().to_string();
@@ -174,14 +174,14 @@ fn managed_properties_cannot_be_written_directly() -> Result<()> {
     let fixture = Fixture::start()?;
     fixture.hearth(&["component", "add", "gateway.localhost"])?;
     fixture.hearth(&["component", "privileges", "gateway.localhost", "roster"])?;
-    fixture.hearth(&["source", "set", DOMAIN, "http", "url=http://127.0.0.1:9/"])?;
+    fixture.hearth(&["auth-backend", "set", DOMAIN, "http", "url=http://127.0.0.1:9/"])?;
     let moved =
         json!([{ "host": DOMAIN, "name": "http", "kind": "http", "settings": { "url": "http://127.0.0.1:10/" } }]);
 
     let mut written = Vec::new();
     for (name, value) in [
         ("components.privileges", "gateway.localhost=gateway"),
-        ("sources.list", moved.to_string().as_str()),
+        ("auth_backends.list", moved.to_string().as_str()),
     ] {
         for command in [&["property", "set", name, value][..], &["property", "unset", name]] {
             if fixture.hearth(command).is_ok() {
@@ -278,7 +278,7 @@ fn host_administrator_cannot_subscribe_to_message_metadata() -> Result<()> {
 fn key_in_a_backend_url_is_redacted() -> Result<()> {
     let fixture = Fixture::start()?;
     fixture.hearth(&[
-        "source",
+        "auth-backend",
         "set",
         DOMAIN,
         "http",
@@ -287,8 +287,8 @@ fn key_in_a_backend_url_is_redacted() -> Result<()> {
     let reader = fixture.program("reader", &["read-only"]);
 
     let mut leaks = vec![
-        "/sources",
-        "/sources/localhost/http",
+        "/auth-backends",
+        "/auth-backends/localhost/http",
         "/properties",
         "/history",
         "/audit",

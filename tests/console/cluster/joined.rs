@@ -34,7 +34,7 @@ async fn formerly_standalone_servers_serve_everything_through_each_node() -> Res
             Home::in_cluster(number, "sqlite:data/hearth.db")?,
             &routes(&remote_ports),
         );
-        standalone.push(home.with("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1").start()?);
+        standalone.push(home.with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1").start()?);
     }
     standalone[0].home().add_account("alice", PASSWORD)?;
     let token = tokens::request(standalone[0].addresses().c2s_tls, "alice", PASSWORD).await?;
@@ -52,7 +52,7 @@ async fn formerly_standalone_servers_serve_everything_through_each_node() -> Res
     run(
         nodes[1].home(),
         &format!(
-            "webhook set messages --types message.sent --texts --url {}",
+            "webhook set messages --types message.sent --include-bodies --url {}",
             receiver.url
         ),
     )?;
@@ -118,7 +118,7 @@ fn run_all_jobs(server: &Server) -> Result<()> {
 fn join(standalone: Vec<Server>, database: &str) -> Result<Vec<Server>> {
     let mut homes = Vec::new();
     for server in standalone {
-        homes.push(server.stop()?.0.without("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS"));
+        homes.push(server.stop()?.0.without("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS"));
     }
     run(&homes[0], "backup move.tar.gz")?;
     let homes: Vec<_> = homes
@@ -144,8 +144,9 @@ fn configure_sso(nodes: &[Server]) -> Result<Provider> {
     let home = nodes[0].home();
     run(home, "admin grant alice@localhost --role owner")?;
     let issuer = provider.issuer();
-    let command =
-        format!("source set {DOMAIN} oidc issuer={issuer} client_id={CLIENT_ID} owners=owners --file client_secret=-");
+    let command = format!(
+        "auth-backend set {DOMAIN} oidc issuer={issuer} client_id={CLIENT_ID} owners=owners --file client_secret=-"
+    );
     home.hearth(&command.split(' ').collect::<Vec<_>>(), CLIENT_SECRET)?;
     Ok(provider)
 }

@@ -128,13 +128,13 @@ fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Resul
     first.delete(&format!("{account}/blocked/spam.test")).is(204);
     expect_at_others(&format!("{account}/blocked"), &|page| page["blocked"] == json!([]))?;
     first
-        .put("/settings", &json!({ "values": { "audit.keep_days": 300 } }))
+        .put("/settings", &json!({ "values": { "audit.retention_days": 300 } }))
         .is(204);
-    expect_at_others("/properties/audit.keep_days", &|property| property["value"] == 300)?;
-    let change = first.get("/history?name=audit.keep_days&limit=1").json();
+    expect_at_others("/properties/audit.retention_days", &|property| property["value"] == 300)?;
+    let change = first.get("/history?name=audit.retention_days&limit=1").json();
     let change = change["changes"][0]["id"].as_str().context("a change")?.to_owned();
     first.send("POST", &format!("/history/{change}/undo"), &[], "").is(200);
-    expect_at_others("/properties/audit.keep_days", &|property| {
+    expect_at_others("/properties/audit.retention_days", &|property| {
         property["source"] == "default"
     })?;
     first.post("/hosts", &json!({ "domain": "fleet.test" })).is(201);

@@ -44,7 +44,7 @@ async fn people_in_ldap_log_in_there_and_find_their_contacts_and_shared_groups()
     let report = import(server.home(), &path, "corp.example", &[]).unwrap();
     assert_has(
         &report["remarks"].to_string(),
-        &["hearth source test corp.example ldap"],
+        &["hearth auth-backend test corp.example ldap"],
     );
     let mut dana = log_in(&server, "dana", "corp.example", SECRET).await.unwrap();
     let roster = format!("<query xmlns='{}'/>", ns::ROSTER);

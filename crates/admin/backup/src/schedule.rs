@@ -50,7 +50,7 @@ impl BackupJob {
             changed.notified().await;
             Some(((), changed))
         });
-        let job = Job::new(StaticText("Make backups"), MINUTE, Arc::new(self), Self::run);
+        let job = Job::new(StaticText("Create backups"), MINUTE, Arc::new(self), Self::run);
         job.on_every_server().woken_by(changes)
     }
 

@@ -15,7 +15,7 @@ use url::{Host, Url};
 #[effects(none)]
 pub struct BackupSettings {
     /// Days between two automatic backups. 0: none. In a cluster, only its senior server makes them.
-    #[property("backup.every_days", "Backup interval", range = 0..=365)]
+    #[property("backup.interval_days", "Backup interval", range = 0..=365)]
     pub every_days: u32,
     /// Automatic backups run at this hour of the day, in UTC.
     #[property("backup.hour", "Backup hour (UTC)", range = 0..=23)]

@@ -28,7 +28,7 @@ impl SharedCertificates {
     /// The job, which also runs after each change in the database.
     pub fn job(self, changes: Changes) -> Job {
         let job = Job::new(
-            StaticText("Install the certificates that all servers share"),
+            StaticText("Install cluster-wide certificates"),
             CHECK_INTERVAL,
             self,
             |it| async move {

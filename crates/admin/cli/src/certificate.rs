@@ -34,7 +34,7 @@ pub(crate) struct Import {
     #[arg(long)]
     host: Option<String>,
     /// Import it on all servers of the cluster, also on those that join later.
-    #[arg(long)]
+    #[arg(long = "all-nodes")]
     everywhere: bool,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct On {
 }
 
 impl Handmade for On {
-    const COMMAND: &str = "certificate.acme.on";
+    const COMMAND: &str = "certificate.acme.enable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = ChangeAcme {
@@ -103,7 +103,7 @@ impl Handmade for On {
 pub(crate) struct Off {}
 
 impl Handmade for Off {
-    const COMMAND: &str = "certificate.acme.off";
+    const COMMAND: &str = "certificate.acme.disable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         client.print(&ChangeAcme::default(), AcmeOverview::printout).await

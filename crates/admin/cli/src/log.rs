@@ -29,7 +29,7 @@ pub(crate) struct Log {
     #[arg(long)]
     level: Option<String>,
     /// Only lines of this part of the server, such as c2s.
-    #[arg(long, default_value = "")]
+    #[arg(long = "module", value_name = "MODULE", default_value = "")]
     part: String,
     /// Only lines with this text.
     #[arg(long, default_value = "")]

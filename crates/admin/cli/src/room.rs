@@ -47,7 +47,7 @@ pub(crate) struct List {
     #[arg(long)]
     without_archive: bool,
     /// Order of the rooms. Times begin with the latest one.
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long = "sort", value_name = "ORDER", value_enum, default_value_t)]
     by: RoomOrder,
 }
 

@@ -1,4 +1,4 @@
-//! `hearth source set` and `hearth source test`
+//! `hearth auth-backend set` and `hearth auth-backend test`
 
 use std::{
     fs::File,
@@ -49,7 +49,7 @@ pub(crate) struct Set {
 }
 
 impl Handmade for Set {
-    const COMMAND: &str = "source.set";
+    const COMMAND: &str = "auth-backend.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let (body, SourceArgs { host, name, .. }) = (self.source.change()?, self.source);
@@ -64,14 +64,14 @@ pub(crate) struct Test {
     #[command(flatten)]
     source: SourceArgs,
     /// Look only for this person. With a password, try to log in. For an issuer, the password is a token.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     person: Option<String>,
     #[command(flatten)]
     password: PasswordSource,
 }
 
 impl Handmade for Test {
-    const COMMAND: &str = "source.test";
+    const COMMAND: &str = "auth-backend.test";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let (change, SourceArgs { host, name, .. }) = (self.source.change()?, self.source);

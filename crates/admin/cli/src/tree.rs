@@ -75,7 +75,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "list get set unset",
     ),
     (
-        "published",
+        "pubsub",
         "Data that accounts publish, and that users publish at the service of a host",
         "",
     ),
@@ -120,7 +120,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     ("session", "Live sessions", ""),
     (
-        "source",
+        "auth-backend",
         "Sources of accounts: LDAP, SQL, HTTP, tokens, single sign-on",
         "list show test set",
     ),

@@ -111,7 +111,7 @@ mod tests {
             ("c2s.bytes_per_second", 1_000, (1_000, 1), "1000\u{a0}B per second"),
             ("connections.accepts_per_second", 60, (60, 1), "60 per second"),
             ("database.slow_statement_ms", 2_000, (2, 1_000), "2000\u{a0}ms"),
-            ("audit.keep_days", 1, (1, 1), "1 day"),
+            ("audit.retention_days", 1, (1, 1), "1 day"),
             ("c2s.conflict_policy", -1, (-1, 1), "-1"),
         ] {
             let measure = Measure::of(name);

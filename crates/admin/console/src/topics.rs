@@ -20,7 +20,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "registration",
         title: Label("New accounts"),
         about: Label("Who can get an account here."),
-        prefixes: &["registration.", "invitations.", "accounts.refuse_lookalikes"],
+        prefixes: &["registration.", "invitations.", "accounts.reject_lookalikes"],
     },
     Topic {
         slug: "login",
@@ -38,13 +38,13 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "sources",
         title: Label("Sources of accounts, as they are stored"),
         about: Label("To edit a source in a form, use the Sources of accounts page."),
-        prefixes: &["sources.", "ldap."],
+        prefixes: &["auth_backends.", "ldap."],
     },
     Topic {
         slug: "guessing",
         title: Label("Password guessing"),
         about: Label("When logins are delayed, and addresses blocked."),
-        prefixes: &["lockout.", "c2s.sasl_tries"],
+        prefixes: &["lockout.", "c2s.max_auth_attempts"],
     },
     Topic {
         slug: "about",

@@ -16,7 +16,7 @@ pub fn source_finding(host: &str, name: &str, problem: Option<Text>) -> Finding 
 
 /// The finding for a source that is away, or was not fully taken over.
 pub(crate) fn warning(message: Text, is_away: bool) -> Finding {
-    let advice = text!("test the source on the Sources of accounts page, or with hearth source test");
+    let advice = text!("test the source on the Sources of accounts page, or with hearth auth-backend test");
     Finding {
         level: if is_away { Level::Error } else { Level::Warning },
         ..Finding::error(SUBJECT, message, advice)

@@ -19,12 +19,12 @@ pub(crate) fn declare(table: &mut impl Table) {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct KeepSettings {
     /// Older records of administrators' actions are deleted.
-    #[property("audit.keep_days", "The audit log is kept for", range = 1..=36_500)]
+    #[property("audit.retention_days", "The audit log is kept for", range = 1..=36_500)]
     #[effects(LastingAccess)]
     #[default(365)]
     pub audit_days: u32,
     /// Changes to system properties can be undone as long as they are in the history.
-    #[property("properties.history_keep_days", "The history of settings is kept for", range = 1..=36_500)]
+    #[property("properties.history_retention_days", "The history of settings is kept for", range = 1..=36_500)]
     #[effects(none)]
     #[default(365)]
     pub history_days: u32,
@@ -92,7 +92,7 @@ impl Entry {
 
 pub(crate) fn job(services: &Arc<Services>) -> Job {
     Job::new(
-        StaticText("Delete old entries of the audit log and the history"),
+        StaticText("Prune the audit log and property history"),
         HOUR,
         Arc::clone(services),
         |cx| async move {

@@ -31,7 +31,7 @@ pub struct ChatPageParts {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ChatPageSettings {
     /// Lets people chat without installing an app. The page is served at /chat on the listeners for web clients.
-    #[property("http.chat_page", "Offer a chat page in the browser")]
+    #[property("http.web_client", "Offer a chat page in the browser")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,

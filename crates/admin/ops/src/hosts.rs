@@ -251,7 +251,7 @@ impl Operation for DeleteHost {
         cx.sessions.announce_host_deletion(id, host).await;
         let deleted = outcome(cx, host, cx.storage.hosts().delete(host).await?).await?;
         if let Err(error) = crate::sources::remove_all(cx, host).await {
-            tracing::warn!(host, %error, "could not remove the sources of a deleted host; `hearth source remove` does it");
+            tracing::warn!(host, %error, "could not remove the sources of a deleted host; `hearth auth-backend remove` does it");
         }
         Ok(DeletedHost {
             accounts: deleted.accounts,

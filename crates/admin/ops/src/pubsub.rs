@@ -65,7 +65,7 @@ pub struct Published {
 
 impl Operation for ListPubsubNodes {
     const NAME: &str = "published.list";
-    const ROUTE: Route = Route::get("/published/{owner}");
+    const ROUTE: Route = Route::get("/pubsub/{owner}");
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
     type Output = PublishedPage;
@@ -88,6 +88,8 @@ impl Operation for ListPubsubNodes {
 }
 
 impl Command for ListPubsubNodes {
+    const COMMAND: &str = "pubsub.list";
+
     fn print(&self, page: &PublishedPage) -> Printout {
         let headings = ["NODE", "TITLE", "ACCESS", "ITEMS", "BYTES", "CREATED"];
         Printout::table(&page.nodes, headings, |node| {
@@ -143,7 +145,7 @@ pub struct PublishedAffiliation {
 
 impl Operation for ListSubscribers {
     const NAME: &str = "published.people";
-    const ROUTE: Route = Route::get("/published/{owner}/{node}/people");
+    const ROUTE: Route = Route::get("/pubsub/{owner}/{node}/subscribers");
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
     type Output = Subscribers;
@@ -170,6 +172,8 @@ impl Operation for ListSubscribers {
 }
 
 impl Command for ListSubscribers {
+    const COMMAND: &str = "pubsub.subscribers";
+
     fn print(&self, found: &Subscribers) -> Printout {
         let subscribers = found.subscribers.iter().map(|it| format!("{}: {}", it.jid, it.state));
         let affiliations = found
@@ -218,7 +222,7 @@ pub struct PublishedItem {
 
 impl Operation for ListPubsubItems {
     const NAME: &str = "published.items";
-    const ROUTE: Route = Route::get("/published/{owner}/{node}/items");
+    const ROUTE: Route = Route::get("/pubsub/{owner}/{node}/items");
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
     type Output = PublishedItemPage;
@@ -246,6 +250,8 @@ impl Operation for ListPubsubItems {
 }
 
 impl Command for ListPubsubItems {
+    const COMMAND: &str = "pubsub.items";
+
     fn print(&self, page: &PublishedItemPage) -> Printout {
         Printout::table(&page.items, ["ITEM", "PUBLISHER", "BYTES", "PUBLISHED"], |item| {
             [
@@ -272,7 +278,7 @@ pub struct DeletePubsubItem {
 
 impl Operation for DeletePubsubItem {
     const NAME: &str = "published.item.delete";
-    const ROUTE: Route = Route::delete("/published/{owner}/{node}/items/{item}");
+    const ROUTE: Route = Route::delete("/pubsub/{owner}/{node}/items/{item}");
     const NEEDS: Needs = Needs::Change;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
@@ -297,7 +303,7 @@ impl Operation for DeletePubsubItem {
 }
 
 impl Command for DeletePubsubItem {
-    const COMMAND: &str = "published.delete-item";
+    const COMMAND: &str = "pubsub.delete-item";
 
     fn print(&self, (): &()) -> Printout {
         format!("{} is deleted", self.item).into()
@@ -323,7 +329,7 @@ pub struct PublishedItems {
 
 impl Operation for ExportPubsubNode {
     const NAME: &str = "published.export";
-    const ROUTE: Route = Route::get("/published/{owner}/{node}");
+    const ROUTE: Route = Route::get("/pubsub/{owner}/{node}");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = PublishedItems;
@@ -341,6 +347,8 @@ impl Operation for ExportPubsubNode {
 }
 
 impl Command for ExportPubsubNode {
+    const COMMAND: &str = "pubsub.export";
+
     fn print(&self, items: &PublishedItems) -> Printout {
         items.xml.clone().into()
     }
@@ -358,7 +366,7 @@ pub struct DeletePubsubNode {
 
 impl Operation for DeletePubsubNode {
     const NAME: &str = "published.delete";
-    const ROUTE: Route = Route::delete("/published/{owner}/{node}");
+    const ROUTE: Route = Route::delete("/pubsub/{owner}/{node}");
     const NEEDS: Needs = Needs::Change;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
@@ -380,6 +388,8 @@ impl Operation for DeletePubsubNode {
 }
 
 impl Command for DeletePubsubNode {
+    const COMMAND: &str = "pubsub.delete";
+
     fn print(&self, (): &()) -> Printout {
         format!("{} is deleted", self.node).into()
     }

@@ -30,7 +30,7 @@ pub(crate) const RECIPIENTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[(
         "young account, or the guests of an IP address",
-        Bound::Property("registration.young_recipients"),
+        Bound::Property("registration.new_account_max_recipients"),
     )],
     excess: "The stanza is refused, unless its recipient has written first. Receipts have a count of their own.",
 };

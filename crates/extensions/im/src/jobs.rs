@@ -39,14 +39,14 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
         )
         .not_at_start(),
         Job::new(
-            StaticText("Delete old traces of messages"),
+            StaticText("Delete old delivery traces"),
             5 * MINUTE,
             Arc::clone(router),
             trim_traces,
         ),
         // A list that an administrator adds is due at once.
         Job::new(
-            StaticText("Fetch shared block lists"),
+            StaticText("Fetch shared blocklists"),
             MINUTE / 2,
             Arc::clone(router),
             fetch_lists,

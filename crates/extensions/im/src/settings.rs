@@ -102,7 +102,7 @@ pub struct RosterSettings {
     #[default(200)]
     pub max_requests: usize,
     /// How many requests an account can have sent that are still unanswered.
-    #[property("roster.max_asks", "Maximum pending outgoing contact requests", range = 1..=100_000)]
+    #[property("roster.max_outgoing_requests", "Maximum pending outgoing contact requests", range = 1..=100_000)]
     #[default(500)]
     pub max_asks: usize,
     /// Larger contact requests are stored without their content.
@@ -184,7 +184,7 @@ pub struct ArchiveSettings {
     pub default: ArchiveRule,
     /// Limits of archives without limits of their own.
     #[property(
-        "archive.keep_days", "Archived messages are kept for", part = max_days, range = 0..=36_500,
+        "archive.retention_days", "Archived messages are kept for", part = max_days, range = 0..=36_500,
         description = "Older messages are permanently deleted from the archives. Hosts and accounts can have their \
              own limits. 0: never delete."
     )]
@@ -224,7 +224,7 @@ pub struct ArchiveSettings {
     #[default(4 << 30)]
     pub compliance_stranger_bytes: u64,
     /// The most messages that a client gets in one response when it reads an archive.
-    #[property("archive.page_messages", "Messages per archive page", range = 10..=1000)]
+    #[property("archive.max_page_size", "Messages per archive page", range = 10..=1000)]
     #[default(250)]
     pub page_messages: u32,
     /// The full-text index takes about as much space as the messages themselves. Encrypted messages cannot be searched
@@ -386,7 +386,7 @@ pub struct OutageStatusSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DeviceSettings {
     /// Applies to each account's device list (XEP-0494). 0: devices are not stored, and there is no list.
-    #[property("devices.keep_days", "Unused devices are removed after", range = 0..=3650)]
+    #[property("devices.retention_days", "Unused devices are removed after", range = 0..=3650)]
     #[effects(none)]
     #[default(180)]
     pub keep_days: u32,

@@ -37,7 +37,7 @@ pub(crate) const STORED: Limit = Limit {
 #[effects(none)]
 pub struct Settings {
     /// During this time, events wait for webhooks and feeds and can be sent again.
-    #[property("events.keep_days", "Events are kept for", range = 1..=365)]
+    #[property("events.retention_days", "Events are kept for", range = 1..=365)]
     #[default(7)]
     pub keep_days: u32,
     /// When stored events exceed this size, the oldest are deleted.
@@ -110,7 +110,7 @@ pub struct Subscription {
     pub addresses: Vec<String>,
     /// Whether the events have the texts of messages. Only an owner can allow that.
     #[serde(default)]
-    #[arg(long)]
+    #[arg(long = "include-bodies")]
     pub texts: bool,
 }
 
@@ -247,7 +247,7 @@ pub struct RuleSettings {
     pub order: u32,
     /// Whether it only counts its hits.
     #[serde(default)]
-    #[arg(long)]
+    #[arg(long = "count-only")]
     pub only_count: bool,
 }
 

@@ -84,7 +84,7 @@ impl Integrations {
             (true, text!("events have expired before {name} got them"), advice)
         } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
             let advice = text!(
-                "fix the receiving program, or give events more time and space (events.keep_days, \
+                "fix the receiving program, or give events more time and space (events.retention_days, \
                  events.max_bytes)"
             );
             (

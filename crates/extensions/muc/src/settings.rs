@@ -114,7 +114,7 @@ pub struct RoomDefaults {
     #[effects(none)]
     pub participants_may_change_subject: bool,
     /// When off, only moderators see the real addresses of occupants.
-    #[property("muc.default_addresses", "Everybody sees real addresses in new rooms")]
+    #[property("muc.default_non_anonymous", "Everybody sees real addresses in new rooms")]
     #[effects(none)]
     pub shows_addresses: bool,
     /// Lets people read earlier messages later on.

@@ -34,7 +34,7 @@ pub(crate) const FIRST_LOGINS: Limit = Limit {
     name: "auth_first_logins",
     subject: "Concurrent password checks for accounts that have not logged in from the address before",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::Property("lockout.failures_per_address"))],
+    bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
     excess: "They wait, and are refused if the address is blocked meanwhile.",
 };
 

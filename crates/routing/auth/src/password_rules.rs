@@ -20,7 +20,7 @@ pub struct PasswordRules {
     #[default(12)]
     pub admin_min_length: usize,
     /// Nobody can choose these passwords, in upper or lower case. The default list contains the most common passwords.
-    #[property("passwords.refused", "Refused passwords", list = PASSWORDS)]
+    #[property("passwords.blocklist", "Refused passwords", list = PASSWORDS)]
     #[effects(none)]
     #[default(COMMON.map(str::to_owned).into())]
     pub refused: Vec<String>,

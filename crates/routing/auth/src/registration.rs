@@ -32,7 +32,7 @@ pub(crate) const REGISTRATIONS: Limit = Limit {
     bounds: &[
         ("cluster", Bound::Property("registration.max_per_hour")),
         ("IP network", Bound::Property("registration.max_per_network")),
-        ("IP address", Bound::Property("registration.max_per_address")),
+        ("IP address", Bound::Property("registration.max_per_ip")),
     ],
     excess: "The registration is refused. Open registration gets three quarters of the total.",
 };
@@ -54,7 +54,7 @@ pub(crate) const WAITING: Limit = Limit {
 pub struct RegistrationSettings {
     /// Registrations in one hour.
     #[property(
-        "registration.max_per_address", "Registrations per hour from one address", part = per_address, range = 1..=1_000_000,
+        "registration.max_per_ip", "Registrations per hour from one address", part = per_address, range = 1..=1_000_000,
         description = "Counted per IPv4 address or IPv6 /64. Registrations with an administrator's invitation do not \
              count."
     )]
@@ -77,16 +77,16 @@ pub struct RegistrationSettings {
     pub needs_approval: bool,
     /// For this many days, a newly registered account has lower limits on recipients, rooms and uploads. Changes apply
     /// to future registrations.
-    #[property("registration.young_days", "New accounts count as young for", range = 0..=365)]
+    #[property("registration.new_account_days", "New accounts count as young for", range = 0..=365)]
     #[default(3)]
     pub young_days: u32,
     /// Applies to each young account, and to all guests from one IP address together. Contacts do not count as new
     /// recipients. Changes apply at the next login.
-    #[property("registration.young_recipients", "New recipients per hour for young accounts", range = 1..=100_000)]
+    #[property("registration.new_account_max_recipients", "New recipients per hour for young accounts", range = 1..=100_000)]
     #[default(30)]
     pub young_recipients: u32,
     /// After this many days, the IP address an account was registered from is deleted.
-    #[property("registration.address_days", "Keep registration IP addresses for", range = 1..=3650)]
+    #[property("registration.ip_retention_days", "Keep registration IP addresses for", range = 1..=3650)]
     #[default(30)]
     pub address_days: u32,
     /// For this many days, nobody can register the name of a deleted account or a lookalike. Administrators can still

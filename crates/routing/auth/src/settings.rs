@@ -25,7 +25,7 @@ pub struct Settings {
     pub reserved_names: Vec<String>,
     /// Refuses a new account if its name looks like another on the same host (UTS #39), for example because it uses a
     /// letter from another alphabet. Administrators can make exceptions.
-    #[property("accounts.refuse_lookalikes", "Refuse names that look like an existing one")]
+    #[property("accounts.reject_lookalikes", "Refuse names that look like an existing one")]
     #[effects(none)]
     #[default(true)]
     pub refuses_lookalikes: bool,
@@ -87,7 +87,7 @@ pub struct Settings {
     /// When logins to this many different accounts fail from one address, the address is blocked until the time window
     /// ends. Accounts that have logged in from there before are not blocked.
     #[property(
-        "lockout.failures_per_address", "Accounts with failed logins before an address is blocked", range = 1..=1_000_000
+        "lockout.failures_per_ip", "Accounts with failed logins before an address is blocked", range = 1..=1_000_000
     )]
     #[effects(LastingAccess)]
     #[default(20)]

@@ -72,7 +72,7 @@ pub(crate) enum Relation {
     Holder,
     /// It would manage the account from now on.
     Takeover,
-    /// It is an issuer that logs in to another backend's account (`accounts_of`).
+    /// It is an issuer that logs in to another backend's account (`linked_backends`).
     Shared,
 }
 
@@ -315,17 +315,17 @@ impl From<Refusal> for SourceError {
         match refusal {
             Refusal::OtherId | Refusal::Leaver => Self::Entry(text!(
                 "this name used to belong to someone else: an administrator must delete the old account or, for the \
-                 same person, run `hearth source relink`"
+                 same person, run `hearth auth-backend relink`"
             )),
             Refusal::OtherName => Self::Entry(text!(
                 "an existing account has a different spelling of this name: for the same person, an owner can run \
-                 `hearth source relink` with --person"
+                 `hearth auth-backend relink` with --user"
             )),
             Refusal::Administrator => Self::Entry(text!(
-                "this name belongs to an administrator: an owner must link the account with `hearth source relink`"
+                "this name belongs to an administrator: an owner must link the account with `hearth auth-backend relink`"
             )),
             Refusal::MissingId => Self::Failed(text!(
-                "the source no longer sends user IDs: check its settings and permissions, or run `hearth source relink`"
+                "the source no longer sends user IDs: check its settings and permissions, or run `hearth auth-backend relink`"
             )),
         }
     }

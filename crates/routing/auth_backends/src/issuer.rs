@@ -35,7 +35,7 @@ pub(crate) struct ClaimSettings {
     groups_claim: String,
     /// Other sources of this host that have the same people under the same names, such as ldap or local. People can
     /// then log in to those accounts through this issuer.
-    #[property("accounts_of", "Also for the accounts of", list = SHORT)]
+    #[property("linked_backends", "Also for the accounts of", list = SHORT)]
     pub(crate) accounts_of: Vec<String>,
     #[properties]
     encryption: Encryption,

@@ -267,7 +267,7 @@ impl Order {
         linked.or_else(|| self.named(SourceConfig::LOCAL).filter(|_| account.has_keys))
     }
 
-    /// Whether an issuer may log in to the accounts of this account's backend (`accounts_of`).
+    /// Whether an issuer may log in to the accounts of this account's backend (`linked_backends`).
     pub(crate) fn is_shared_with(&self, source: &Source, account: &Existing) -> bool {
         let both = source.issuer().zip(self.holder(Some(account)));
         both.is_some_and(|(issuer, holder)| issuer.settings.accounts_of.contains(&holder.config.name))

@@ -55,7 +55,7 @@ impl Sources {
         };
         let context = (Arc::clone(self), Arc::new(running));
         let compare = Job::new(
-            StaticText("Compare accounts with their sources"),
+            StaticText("Sync authentication backends"),
             POLL_INTERVAL,
             context,
             |(sources, running)| async move {
@@ -67,7 +67,7 @@ impl Sources {
             },
         );
         let probe = Job::new(
-            StaticText("Check that the sources of accounts respond"),
+            StaticText("Check authentication backend health"),
             PROBE_INTERVAL,
             Arc::clone(self),
             |sources| async move {

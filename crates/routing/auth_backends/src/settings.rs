@@ -14,11 +14,11 @@ use crate::Kind;
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 pub struct Settings {
-    /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth source.
-    #[property("sources.list", "Sources, as JSON", text = LIST, managed_by = COMMAND)]
+    /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth auth-backend.
+    #[property("auth_backends.list", "Sources, as JSON", text = LIST, managed_by = COMMAND)]
     list: String,
     /// An object whose keys have the form host/source/setting.
-    #[property("sources.secrets", "Secrets of sources, as JSON", text = SECRETS, managed_by = COMMAND)]
+    #[property("auth_backends.secrets", "Secrets of sources, as JSON", text = SECRETS, managed_by = COMMAND)]
     secrets: String,
     /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
     #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES, managed_by = COMMAND)]
@@ -50,7 +50,7 @@ pub struct SourceConfig {
 type Secrets = BTreeMap<String, String>;
 
 /// The command that maintains these properties.
-const COMMAND: &str = "hearth source";
+const COMMAND: &str = "hearth auth-backend";
 
 const LIST: Check = Check {
     allowed: StaticText("lists of sources in JSON"),
@@ -67,7 +67,12 @@ const DIRECTORIES: Check = Check {
 
 impl Settings {
     /// Properties that store the sources and their secrets.
-    pub const PROPERTIES: [&str; 4] = ["sources.list", "sources.secrets", "ldap.directories", "ldap.secrets"];
+    pub const PROPERTIES: [&str; 4] = [
+        "auth_backends.list",
+        "auth_backends.secrets",
+        "ldap.directories",
+        "ldap.secrets",
+    ];
 
     /// The sources of each host that has any, in their order and with their secrets. Hearth's own accounts are among them.
     #[must_use]
@@ -144,7 +149,7 @@ impl Settings {
         let password = parse::<Secrets>(&self.directory_passwords).and_then(|mut passwords| passwords.remove(&host));
         let password = password.filter(|password| !password.is_empty());
         settings.extend(password.map(|password| ("bind_password".to_owned(), password)));
-        settings.insert("refresh_secs".to_owned(), self.directory_refresh_secs.to_string());
+        settings.insert("sync_interval_secs".to_owned(), self.directory_refresh_secs.to_string());
         SourceConfig {
             host,
             name: SourceLink::FIRST_SOURCE.to_owned(),

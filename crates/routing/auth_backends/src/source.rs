@@ -67,7 +67,7 @@ const TLS_AGE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct CommonSettings {
     /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
     /// always removed.
-    #[property("cut_domains", "Domains to remove from names", list = SHORT)]
+    #[property("strip_domains", "Domains to remove from names", list = SHORT)]
     #[effects(LastingAccess, FullControl, Outbound)]
     cut_domains: Vec<String>,
     /// Allows reserved and look-alike names, and links existing accounts even if the spelling or domain differs. Leave
@@ -76,7 +76,7 @@ pub(crate) struct CommonSettings {
     #[effects(LastingAccess, FullControl)]
     pub(crate) trusts_names: bool,
     /// Each comparison imports people, profiles and groups, and ends the sessions of people who have left.
-    #[property("refresh_secs", "Time between two comparisons", range = 10..=DAY)]
+    #[property("sync_interval_secs", "Time between two comparisons", range = 10..=DAY)]
     #[default(Duration::from_mins(15))]
     pub(crate) refresh_interval: Duration,
     /// Members of a new group from this source see each other in their rosters. Groups with more than 1,000 members are
@@ -91,7 +91,7 @@ pub(crate) struct CommonSettings {
     timeout: Duration,
     /// Needed if the source's certificate is from a private certificate authority. Empty: the authorities that this
     /// machine trusts. For a database, specify the authority in its address.
-    #[property("authorities", "Trusted certificate authorities", text = AUTHORITIES, lines)]
+    #[property("trusted_cas", "Trusted certificate authorities", text = AUTHORITIES, lines)]
     #[effects(LastingAccess, FullControl, Outbound)]
     authorities: String,
 }

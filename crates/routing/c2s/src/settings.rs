@@ -33,7 +33,7 @@ pub struct Settings {
     #[default(300)]
     pub registration_secs: u64,
     /// The connection is closed after this many failed logins.
-    #[property("c2s.sasl_tries", "Login attempts per connection", range = 1..=10)]
+    #[property("c2s.max_auth_attempts", "Login attempts per connection", range = 1..=10)]
     // Some clients fail with all SCRAM mechanisms, because they know only `tls-unique`, and then try PLAIN.
     #[default(5)]
     pub sasl_tries: u32,
@@ -83,12 +83,12 @@ pub struct Settings {
     pub resume_secs: u32,
     /// How long a device with push notifications keeps its session without a connection. It stays in its rooms, and
     /// room messages wake it. With 0, the session ends like any other.
-    #[property("sm.sleep_secs", "Keep sleeping sessions for", range = 0..=30 * DAY)]
+    #[property("sm.hibernation_secs", "Keep sleeping sessions for", range = 0..=30 * DAY)]
     #[default(72 * 60 * 60)]
     pub sleep_secs: u32,
     /// How long a draining server keeps sessions so that clients can resume them on another server in the cluster. The
     /// timer restarts each time a client does so. 0 closes sessions immediately.
-    #[property("sm.hand_over_secs", "Time to move to another server", range = 0..=15)]
+    #[property("sm.handover_secs", "Time to move to another server", range = 0..=15)]
     #[default(3)]
     pub hand_over_secs: u32,
     /// How many stanzas the server keeps for a client that has not yet confirmed receiving them.
@@ -101,7 +101,7 @@ pub struct Settings {
     pub unacked_bytes: usize,
     /// How long a client may go without reading while its queue is full and more stanzas are waiting in the message
     /// log.
-    #[property("sm.behind_timeout_secs", "Time to catch up with waiting messages", range = 1..=600)]
+    #[property("sm.slow_client_timeout_secs", "Time to catch up with waiting messages", range = 1..=600)]
     #[default(30)]
     pub behind_timeout_secs: u64,
     /// The server holds back up to this many presence updates while a client is inactive.

@@ -27,7 +27,7 @@ pub struct Settings {
     #[default(4096)]
     pub inbox_stanzas: usize,
     /// This limit counts only accounts without a session.
-    #[property("accounts.cached", "Accounts kept in memory", range = 0..=1_000_000, restart)]
+    #[property("accounts.cache_size", "Accounts kept in memory", range = 0..=1_000_000, restart)]
     #[default(10_000)]
     pub cached_accounts: usize,
     /// Traces of messages.

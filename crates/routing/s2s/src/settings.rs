@@ -74,18 +74,18 @@ pub struct Settings {
     pub idle_secs: u64,
     /// Limits for the stanzas that wait for one stream.
     #[property(
-        "s2s.max_waiting", "Maximum number of waiting stanzas", part = stanzas, range = 1..=100_000,
+        "s2s.max_queued", "Maximum number of waiting stanzas", part = stanzas, range = 1..=100_000,
         description = "Applies to each connection to another domain."
     )]
     #[property(
-        "s2s.max_waiting_bytes", "Maximum size of waiting stanzas", part = bytes, range = 65_536..=1_073_741_824,
+        "s2s.max_queued_bytes", "Maximum size of waiting stanzas", part = bytes, range = 65_536..=1_073_741_824,
         description = "In bytes, for each connection to another domain."
     )]
     #[default(QueueLimits { stanzas: 10_000, bytes: 8 << 20 })]
     pub queue: QueueLimits,
     /// Total bytes that one user can have waiting to be sent to other domains. Room invitations count too.
     #[property(
-        "s2s.user_max_waiting_bytes", "Maximum size of waiting stanzas per user", range = 1_048_576..=33_554_432
+        "s2s.user_max_queued_bytes", "Maximum size of waiting stanzas per user", range = 1_048_576..=33_554_432
     )]
     #[default(4 << 20)]
     pub account_bytes: usize,

@@ -61,7 +61,7 @@ pub(crate) const ACCOUNT_BYTES: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(TOTAL_BYTES)),
-        ("account", Bound::Property("s2s.user_max_waiting_bytes")),
+        ("account", Bound::Property("s2s.user_max_queued_bytes")),
     ],
     excess: BYTES_EXCESS,
 };
@@ -71,7 +71,7 @@ pub(crate) const DOMAIN_BYTES: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(TOTAL_BYTES)),
-        ("remote domain", Bound::PartOf("s2s.max_waiting_bytes", QUEUE_DIVISOR)),
+        ("remote domain", Bound::PartOf("s2s.max_queued_bytes", QUEUE_DIVISOR)),
     ],
     excess: BYTES_EXCESS,
 };

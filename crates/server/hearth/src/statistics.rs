@@ -94,12 +94,9 @@ impl Statistics {
 
     /// Counts the sessions, and writes the statistics at the end of each hour.
     pub(crate) fn job(self: &Arc<Self>) -> Job {
-        let job = Job::new(
-            StaticText("Write the statistics of hosts"),
-            MINUTE,
-            Arc::clone(self),
-            |it| it.sample(false),
-        );
+        let job = Job::new(StaticText("Record host statistics"), MINUTE, Arc::clone(self), |it| {
+            it.sample(false)
+        });
         job.on_every_server().never_cancelled()
     }
 

@@ -196,7 +196,7 @@ impl Translatable for LoginFailure {
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this address"),
             Self::NotInSource => {
-                text!("the account no longer exists in its source, or needs relinking: see `hearth source show`")
+                text!("the account no longer exists in its source, or needs relinking: see `hearth auth-backend show`")
             }
             Self::DisabledInSource => text!("the account is disabled at its source"),
             Self::SourceUnavailable => text!("the source of accounts did not answer"),

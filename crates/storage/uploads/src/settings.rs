@@ -24,7 +24,7 @@ pub struct Settings {
     #[effects(none)]
     pub types: Vec<String>,
     /// Counted from the upload. A change applies only to new files.
-    #[property("files.keep_days", "Files are deleted after", range = 1..=36_500)]
+    #[property("files.retention_days", "Files are deleted after", range = 1..=36_500)]
     #[default(30)]
     pub keep_days: u32,
     /// How many files one account can upload within 24 hours.

@@ -40,7 +40,7 @@ pub(crate) const OPEN_OF_ADDRESS: Limit = Limit {
     name: "connections_of_address",
     subject: "Open connections",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::Property("connections.max_per_address"))],
+    bounds: &[("IP address", Bound::Property("connections.max_per_ip"))],
     excess: "The connection is closed.",
 };
 

@@ -17,7 +17,7 @@ pub struct ConnectionLimits {
     /// by three, except sessions of guests and self-registered accounts.
     ///
     /// A whole company may sit behind one address, so [known users](crate::ConnectionPermit::count_known_user) add to it.
-    #[property("connections.max_per_address", "Maximum connections per address", range = 1..=10_000_000)]
+    #[property("connections.max_per_ip", "Maximum connections per address", range = 1..=10_000_000)]
     #[default(1_000)]
     pub connections_per_address: usize,
     /// The limit on connections per address does not apply to these networks.
@@ -66,7 +66,7 @@ pub struct ListenerSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TlsSettings {
     /// Connections that use an older version are refused.
-    #[property("tls.oldest", "Minimum TLS version", restart)]
+    #[property("tls.min_version", "Minimum TLS version", restart)]
     #[effects(none)]
     #[default(TlsVersion::Tls12)]
     pub oldest: TlsVersion,

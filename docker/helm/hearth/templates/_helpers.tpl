@@ -22,7 +22,7 @@ HEARTH_PROPERTIES__CLUSTER__ENABLED: "true"
 HEARTH_PROPERTIES__HTTP__PUBLIC_URL: {{ printf "https://%s" .Values.domain | quote }}
 HEARTH_CLUSTER__PORTS: "5701"
 # A pod that replaces a crashed one has its name, and so takes its place in the list of servers.
-HEARTH_CLUSTER__SERVER_ID: $(POD_NAME).$(POD_NAMESPACE)
+HEARTH_CLUSTER__NODE_ID: $(POD_NAME).$(POD_NAMESPACE)
 # Other pods cannot reach the console. `kubectl port-forward` reaches it at port 9090.
 HEARTH_ADMIN__TLS_LISTEN: ""
 {{- if .Values.tls.existingSecret }}

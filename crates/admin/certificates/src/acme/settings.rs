@@ -16,7 +16,7 @@ pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt
 pub struct AcmeSettings {
     /// Certificates are ordered from a certificate authority (RFC 8555) and renewed when a third of their lifetime is
     /// left. Nothing is ordered until somebody agrees to the authority's terms, so turn this on from the Certificates
-    /// page or with hearth certificate acme on.
+    /// page or with hearth certificate acme enable.
     #[property("acme.enabled", "Order and renew certificates")]
     pub is_enabled: bool,
     /// The URL of the authority's ACME directory. Its web server must be trusted by the system's root certificates or

@@ -340,6 +340,8 @@ impl Operation for ForgetUnreadableCertificates {
 }
 
 impl Command for ForgetUnreadableCertificates {
+    const COMMAND: &str = "certificate.delete-unreadable";
+
     fn print(&self, deleted: &DeletedCertificates) -> Printout {
         format!("deleted: {}", deleted.forgotten).into()
     }

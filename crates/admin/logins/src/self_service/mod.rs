@@ -60,7 +60,7 @@ pub(crate) const EXPORTS: Limit = Limit {
 pub struct SelfServiceSettings {
     /// Whether there is a page at /account, on the listeners for web clients. Users manage their devices and their password
     /// there. The chat page needs it for single sign-on, and to open without a second login.
-    #[property("http.account_page", "Offer a page for users")]
+    #[property("http.account_portal", "Offer a page for users")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,

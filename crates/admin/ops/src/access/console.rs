@@ -18,7 +18,7 @@ pub struct ConsoleSettings {
     pub idle_timeout: Duration,
     /// Critical actions include granting rights and deleting. After this time, the console asks again for the password,
     /// and for a code if a second factor is set up. 0: ask every time.
-    #[property("console.proof_lasts_secs", "Critical actions need the password again after", range = 0..=43_200)]
+    #[property("console.reauth_interval_secs", "Critical actions need the password again after", range = 0..=43_200)]
     #[effects(LastingAccess, FullControl)]
     #[default(Duration::from_secs(600))]
     pub proof_lasts: Duration,

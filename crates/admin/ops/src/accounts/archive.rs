@@ -37,7 +37,7 @@ pub struct Archive {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ArchiveLimits {
-    /// Age in days at which messages are deleted. 0: never. None: as for the host, or as the property archive.keep_days
+    /// Age in days at which messages are deleted. 0: never. None: as for the host, or as the property archive.retention_days
     /// says.
     pub keep_days: Option<u32>,
     /// Maximum number of messages of one account. 0: no limit. None: as for the host, or as the property

@@ -93,7 +93,7 @@ pub struct LockAccount {
     /// Also delete its undelivered and held messages, its contact requests and its subscriptions. Works for a deleted
     /// account, too.
     #[serde(default)]
-    #[arg(long)]
+    #[arg(long = "delete-pending")]
     pub remove_waiting: bool,
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             cx.expire_registrations(&Actor::server()).await?;
             Ok(Done::quietly())
         }),
-        Job::new(StaticText("Count the accounts"), 5 * MINUTE, cx(), |cx| async move {
+        Job::new(StaticText("Count accounts"), 5 * MINUTE, cx(), |cx| async move {
             for host in cx.storage.hosts().list().await? {
                 cx.storage.accounts().store_count(host.id).await?;
             }
@@ -49,7 +49,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
         )
         .on_every_server(),
         Job::new(
-            StaticText("Read the iteration counts of passwords"),
+            StaticText("Refresh SCRAM iteration counts"),
             ITERATIONS_PERIOD,
             cx(),
             read_iteration_counts,

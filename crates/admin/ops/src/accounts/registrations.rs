@@ -25,7 +25,7 @@ pub struct AccountOrigin {
     pub source: OriginKind,
     /// Person or program that made its invitation. None: it had none.
     pub invited_by: Option<String>,
-    /// IP address from which it was registered. None: it was not, or `registration.address_days` are over.
+    /// IP address from which it was registered. None: it was not, or `registration.ip_retention_days` are over.
     #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
     /// End of its lower limits. None: it is not young.
@@ -43,7 +43,7 @@ pub struct ListRegistrations {
     pub network: Option<String>,
     /// Only accounts that wait for approval.
     #[serde(default)]
-    #[arg(long)]
+    #[arg(long = "pending")]
     pub waiting: bool,
     /// The page of the list.
     #[serde(flatten)]

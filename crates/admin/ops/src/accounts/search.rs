@@ -32,7 +32,7 @@ pub struct AccountSelection {
     #[arg(long)]
     pub group: Option<String>,
     /// Only accounts of this source of accounts. `local`: those that have none.
-    #[arg(long)]
+    #[arg(long = "auth-backend", value_name = "NAME")]
     pub source: Option<String>,
 }
 

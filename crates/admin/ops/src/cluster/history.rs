@@ -169,7 +169,7 @@ impl Clustering {
     /// Deletes old samples and outages of all servers.
     pub(crate) fn history_job(&self) -> Job {
         Job::new(
-            StaticText("Delete old metrics of servers"),
+            StaticText("Delete old node metrics"),
             HOUR,
             self.storage.clone(),
             |storage| async move {

@@ -19,7 +19,7 @@ pub(crate) fn copy_job(services: &Arc<Services>) -> Job {
 }
 
 pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
-    let name = StaticText("Delete old messages of compliance archives");
+    let name = StaticText("Prune compliance archives");
     Job::new(name, 6 * HOUR, Arc::clone(services), |cx| async move {
         let mut deleted = 0;
         for host in cx.storage.hosts().list().await? {

@@ -123,7 +123,7 @@ pub struct EnableCompliance {
     /// Domain of the host.
     pub host: String,
     /// Age in days at which messages are deleted; 0: never. Default: as before, at first 0.
-    #[arg(long, value_name = "DAYS")]
+    #[arg(long = "retention-days", value_name = "DAYS")]
     pub keep_days: Option<u32>,
     /// The message that tells users of it. Default: as before, at first one in English.
     #[arg(long, value_name = "TEXT")]

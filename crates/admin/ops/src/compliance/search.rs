@@ -22,7 +22,7 @@ pub(super) const PAGE_ROWS: u32 = 1000;
 #[serde(default)]
 pub struct ComplianceFilter {
     /// Only messages from or to this account, room or domain.
-    #[arg(long, value_name = "ACCOUNT|DOMAIN", default_value = "")]
+    #[arg(long = "jid", value_name = "ACCOUNT|DOMAIN", default_value = "")]
     pub of: String,
     /// Only messages between that address and this one.
     #[arg(long, value_name = "ACCOUNT|DOMAIN", default_value = "")]

@@ -6,7 +6,7 @@ use super::{Properties, ValueScope};
 use crate::OpsError;
 
 /// Age in days at which messages leave the archives; 0: never.
-const ARCHIVE_DAYS: &str = "archive.keep_days";
+const ARCHIVE_DAYS: &str = "archive.retention_days";
 
 /// A change of one property.
 #[derive(Debug, Clone, Copy)]

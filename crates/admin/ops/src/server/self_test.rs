@@ -303,7 +303,7 @@ impl StepKind {
 }
 
 pub(super) fn job(services: &Arc<Services>) -> Job {
-    let name = StaticText("Test the server as a user would");
+    let name = StaticText("Run the self-test");
     let job = Job::new(name, HOUR, Arc::clone(services), run_if_due);
     job.first_after(TICK).retrying_after(TICK)
 }

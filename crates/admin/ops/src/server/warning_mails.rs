@@ -1,4 +1,4 @@
-//! Mails about serious warnings, to the addresses in `mail.warn`.
+//! Mails about serious warnings, to the addresses in `mail.warning_recipients`.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl WarningMails {
             return;
         }
         let text = format!(
-            "{}The console shows all warnings. The setting mail.warn has the addresses.\n",
+            "{}The console shows all warnings. The setting mail.warning_recipients has the addresses.\n",
             self.waiting
         );
         match self

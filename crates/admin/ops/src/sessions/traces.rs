@@ -146,7 +146,7 @@ impl Operation for TraceMessages {
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
             return Err(OpsError::Refused(text!(
-                "message tracing is off; set trace.keep_days to start recording"
+                "message tracing is off; set trace.retention_days to start recording"
             )));
         }
         let message = |message| MessageTrace::of(message, &query.parties);
@@ -383,7 +383,7 @@ fn describe(found: &FoundStep) -> Text {
 impl TraceGap {
     fn of(gap: &router::TraceGap) -> Self {
         let (cause, text) = match gap.cause {
-            GapCause::TooOld => ("too-old", text!("traces are not kept that long (trace.keep_days)")),
+            GapCause::TooOld => ("too-old", text!("traces are not kept that long (trace.retention_days)")),
             GapCause::NotRecorded => (
                 "not-recorded",
                 text!("no server was running, or traces were switched off"),

@@ -49,7 +49,7 @@ pub struct SetSource {
 
 impl Operation for SetSource {
     const NAME: &str = "source.set";
-    const ROUTE: Route = Route::put("/sources/{host}/{name}").body("SourceChange");
+    const ROUTE: Route = Route::put("/auth-backends/{host}/{name}").body("SourceChange");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
@@ -91,7 +91,7 @@ pub struct TestSource {
 
 impl Operation for TestSource {
     const NAME: &str = "source.test";
-    const ROUTE: Route = Route::post("/sources/{host}/{name}/test").optional_body("SourceTest");
+    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/test").optional_body("SourceTest");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = SourceReport;
@@ -127,7 +127,7 @@ pub struct RemoveSource {
 
 impl Operation for RemoveSource {
     const NAME: &str = "source.remove";
-    const ROUTE: Route = Route::delete("/sources/{host}/{name}");
+    const ROUTE: Route = Route::delete("/auth-backends/{host}/{name}");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess];
     type Output = ();
@@ -154,6 +154,8 @@ impl Operation for RemoveSource {
 }
 
 impl Command for RemoveSource {
+    const COMMAND: &str = "auth-backend.remove";
+
     fn print(&self, (): &()) -> Printout {
         format!("the source {} of {} is removed", self.name, self.host).into()
     }

@@ -75,7 +75,7 @@ pub struct Source {
 
 impl Operation for ListSources {
     const NAME: &str = "source.list";
-    const ROUTE: Route = Route::get("/sources");
+    const ROUTE: Route = Route::get("/auth-backends");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = SourceList;
@@ -115,6 +115,8 @@ impl Operation for ListSources {
 }
 
 impl Command for ListSources {
+    const COMMAND: &str = "auth-backend.list";
+
     fn print(&self, list: &SourceList) -> Printout {
         Printout::table(
             &list.sources,
@@ -144,7 +146,7 @@ pub struct ShowSource {
 
 impl Operation for ShowSource {
     const NAME: &str = "source.show";
-    const ROUTE: Route = Route::get("/sources/{host}/{name}");
+    const ROUTE: Route = Route::get("/auth-backends/{host}/{name}");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = Source;
@@ -157,6 +159,8 @@ impl Operation for ShowSource {
 }
 
 impl Command for ShowSource {
+    const COMMAND: &str = "auth-backend.show";
+
     fn print(&self, source: &Source) -> Printout {
         let mut lines = vec![format!("kind: {}\nposition: {}", source.kind, source.position)];
         lines.extend(source.settings.iter().map(|(name, value)| format!("{name}={value}")));
@@ -192,7 +196,7 @@ pub struct Comparison {
 
 impl Operation for CompareSource {
     const NAME: &str = "source.compare";
-    const ROUTE: Route = Route::post("/sources/{host}/{name}/compare");
+    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/sync");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = Comparison;
@@ -214,12 +218,13 @@ impl Operation for CompareSource {
 }
 
 impl Command for CompareSource {
+    const COMMAND: &str = "auth-backend.sync";
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, comparison: &Comparison) -> Printout {
         let running = || {
             format!(
-                "the comparison is running; its result will be in: hearth source show {} {}",
+                "the comparison is running; its result will be in: hearth auth-backend show {} {}",
                 self.host, self.name
             )
             .into()

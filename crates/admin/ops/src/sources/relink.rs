@@ -14,7 +14,7 @@ pub struct RelinkSource {
     #[arg(long, value_name = "ACCOUNT")]
     pub account: Option<String>,
     /// The user's exact name in the source, if it is spelled differently.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     pub person: Option<String>,
     /// Relink all accounts of a rebuilt source whose IDs have changed.
     #[serde(default)]
@@ -28,7 +28,7 @@ pub struct RelinkSource {
 
 impl Operation for RelinkSource {
     const NAME: &str = "source.relink";
-    const ROUTE: Route = Route::post("/sources/{host}/{name}/relink").local();
+    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/relink").local();
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = u64;
@@ -74,6 +74,8 @@ impl Operation for RelinkSource {
 }
 
 impl Command for RelinkSource {
+    const COMMAND: &str = "auth-backend.relink";
+
     fn print(&self, count: &u64) -> Printout {
         let skipped = if self.all && !self.include_leavers {
             "\nany users marked as having left were skipped: relink them with --account, or add --include-leavers"

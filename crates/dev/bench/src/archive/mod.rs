@@ -29,7 +29,7 @@ The CPU time of PostgreSQL is not counted.
 /// Properties for an archive of any size that can be searched.
 const PROPERTIES: [(&str, &str); 3] = [
     ("archive.max_messages", "0"),
-    ("archive.keep_days", "0"),
+    ("archive.retention_days", "0"),
     ("archive.full_text", "true"),
 ];
 

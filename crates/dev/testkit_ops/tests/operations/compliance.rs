@@ -130,7 +130,7 @@ async fn a_legal_hold_keeps_old_messages_and_the_recording() {
         )
         .await
         .unwrap();
-    run_job(&fixture, "Delete old messages of compliance archives").await;
+    run_job(&fixture, "Prune compliance archives").await;
     assert_eq!(found(&fixture, [""; 3]).await, [address()]);
     let stopped = services
         .call(&actor, DisableCompliance { host: host() })
@@ -161,7 +161,7 @@ async fn a_legal_hold_keeps_old_messages_and_the_recording() {
         )
         .await
         .unwrap();
-    run_job(&fixture, "Delete old messages of compliance archives").await;
+    run_job(&fixture, "Prune compliance archives").await;
     assert!(found(&fixture, [""; 3]).await.is_empty());
 }
 

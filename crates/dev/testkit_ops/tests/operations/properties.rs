@@ -15,7 +15,11 @@ use crate::{Fixture, fixture, local};
 async fn with_properties(pins: Pins) -> Fixture {
     let definitions = vec![
         definition("sm.resume_secs", Kind::Int { min: 0, max: 600 }, Value::Int(300)),
-        definition("archive.keep_days", Kind::Int { min: 0, max: 36_500 }, Value::Int(365)),
+        definition(
+            "archive.retention_days",
+            Kind::Int { min: 0, max: 36_500 },
+            Value::Int(365),
+        ),
         definition("registration.enabled", Kind::Bool, Value::Bool(false)),
         list_definition("console.allowed"),
     ];
@@ -27,7 +31,7 @@ async fn with_properties(pins: Pins) -> Fixture {
 #[tokio::test]
 async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
     let fixture = with_properties(Pins::new()).await;
-    let name = "archive.keep_days";
+    let name = "archive.retention_days";
     let deletes = async |edit| match fixture.properties.require_no_loss(edit).await {
         Err(OpsError::DeletesMessages(days)) => Some(days),
         other => {

@@ -76,7 +76,7 @@ pub(crate) const FAILED_ACCOUNTS: Limit = Limit {
     name: "auth_failed_accounts",
     subject: "Accounts with failed logins, except those that are excused",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::Property("lockout.failures_per_address"))],
+    bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
     excess: "Accounts that have not logged in from there before are refused, until the time window ends.",
 };
 

@@ -102,7 +102,7 @@ impl Comparison<'_> {
         if replaced.len() > unchanged.max(VANISHED_MAX) {
             self.refused.retain(|jid, _| !replaced.contains(jid));
             self.report.add_problem(text!(
-                "most users have new IDs and cannot log in: if the source was rebuilt, run `hearth source relink` \
+                "most users have new IDs and cannot log in: if the source was rebuilt, run `hearth auth-backend relink` \
                  with --all"
             ));
         }

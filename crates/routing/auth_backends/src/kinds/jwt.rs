@@ -34,7 +34,7 @@ struct Settings {
     #[property("audience", "Audience", text = TEXT)]
     audience: String,
     /// For an issuer without discovery.
-    #[property("keys_url", "Address of the keys (JWKS)", text = URL)]
+    #[property("jwks_url", "Address of the keys (JWKS)", text = URL)]
     keys_url: String,
     /// For an issuer without public keys, which signs with HS256, HS384 or HS512.
     #[property("secret", "Shared secret", text = SECRET)]
@@ -71,7 +71,7 @@ fn open(values: &Values, network: Network) -> Opened {
         ("", "") => KeySource::Discovery,
         (url, "") => KeySource::Url(url.to_owned()),
         ("", secret) => KeySource::Secret(DecodingKey::from_secret(secret.as_bytes()).map_err(Text::untranslated)?),
-        _ => return Err(text!("set keys_url or secret, not both")),
+        _ => return Err(text!("set jwks_url or secret, not both")),
     };
     let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
     Ok(Box::new(Jwt {

@@ -98,7 +98,7 @@ async fn device_passwords_end_for_good_when_the_provider_drops_the_person() {
 
 #[tokio::test]
 async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
-    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.change_person(json!({"preferred_username": "romeo"}));
     let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
     check(&world, "romeo", phone.reveal(), Ok("romeo")).await;

@@ -42,7 +42,7 @@ impl World {
 
 #[tokio::test]
 async fn sso_twin_cannot_link_a_local_account() {
-    let (world, provider) = start(&[("accounts_of", "local"), ("owners", "bosses")]).await;
+    let (world, provider) = start(&[("linked_backends", "local"), ("owners", "bosses")]).await;
     world.add_account("kim").await;
     provider.change_person(json!({"preferred_username": "romeo"}));
     provider.sign_on(&world).await.unwrap();
@@ -58,7 +58,7 @@ async fn sso_twin_cannot_link_a_local_account() {
 
 #[tokio::test]
 async fn sso_cannot_link_an_administrator_by_name() {
-    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.change_person(json!({"preferred_username": "romeo"}));
     provider.sign_on(&world).await.unwrap();
     world.make_owner("romeo").await;
@@ -158,7 +158,7 @@ async fn assert_successor_is_refused(config: SourceConfig, replace: impl AsyncFn
     world.fast("smith", &token).await.unwrap_err();
     for _ in 0..2 {
         let report = world.compare(&config.name).await;
-        assert_has(&left_out(&report, "smith"), "hearth source relink");
+        assert_has(&left_out(&report, "smith"), "hearth auth-backend relink");
         assert!(world.people_of(&config.name).await.is_empty());
         world.check("smith", "secret", Err(REFUSED)).await;
     }

@@ -96,7 +96,7 @@ async fn a_source_with_unusable_settings_keeps_its_accounts() {
     let list = format!(r#"[{{"host": "{HOST}", "name": "staff", "kind": "ldap"}}]"#);
     world
         .sources
-        .configure(&Values([("sources.list", Value::Text(list))].into()).read());
+        .configure(&Values([("auth_backends.list", Value::Text(list))].into()).read());
     world.check("romeo", PASSWORD, Err(NO_ANSWER)).await;
     assert_eq!(world.outage("staff"), "the setting url is missing");
 }

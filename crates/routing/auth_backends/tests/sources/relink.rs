@@ -78,7 +78,7 @@ async fn relink_accepts_one_new_identity_and_ends_old_tokens() {
 
 #[tokio::test]
 async fn relink_survives_a_concurrent_change_to_the_account() {
-    let (world, _provider) = start(&[("accounts_of", "local")]).await;
+    let (world, _provider) = start(&[("linked_backends", "local")]).await;
     world.make_owner("romeo").await;
     let romeo = jid("romeo");
 
@@ -103,7 +103,7 @@ async fn relink_needs_the_exact_name_of_a_twin() {
 
 #[tokio::test]
 async fn approval_links_an_administrator_to_sso_once_and_expires() {
-    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    let (world, provider) = start(&[("linked_backends", "local")]).await;
     let sign_on = async |subject: &str, name: &str| {
         provider.change_person(json!({"sub": subject, "preferred_username": name}));
         provider.sign_on(&world).await
@@ -185,7 +185,7 @@ async fn reconfirmation_takes_no_role_from_another_subject() {
 
 #[tokio::test]
 async fn trusted_names_relax_spelling_but_not_identity_or_roles() {
-    let (world, provider) = start(&[("accounts_of", "local"), ("trust_names", "true")]).await;
+    let (world, provider) = start(&[("linked_backends", "local"), ("trust_names", "true")]).await;
     world.add_account("boss").await;
     world.make_owner("boss").await;
     for (name, is_accepted) in [

@@ -169,7 +169,7 @@ async fn nobody_gets_the_account_of_somebody_else() {
 
 #[tokio::test]
 async fn a_provider_can_serve_the_accounts_of_another_source() {
-    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.change_person(json!({"preferred_username": "romeo"}));
     assert_eq!(provider.sign_on(&world).await.unwrap().account.link.source, None);
     assert_eq!(world.compare("oidc").await.people_count, 1);

@@ -37,7 +37,7 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
         Method::SingleSignOn => provider.oidc(&[]),
         Method::SharedSingleSignOn => {
             world.add_account("juliet").await;
-            provider.oidc(&[("accounts_of", "local")])
+            provider.oidc(&[("linked_backends", "local")])
         }
     };
     world.configure(&[SourceConfig::local(HOST), backend]);

@@ -195,7 +195,7 @@ async fn a_shared_secret_needs_no_server() {
 
 #[tokio::test]
 async fn an_email_address_is_a_name_only_if_it_is_verified_and_stays_with_its_person() {
-    let (world, issuer) = start(&[("name_claim", "email"), ("cut_domains", "corp.example")]).await;
+    let (world, issuer) = start(&[("name_claim", "email"), ("strip_domains", "corp.example")]).await;
     for (subject, email, is_verified, name, expected) in [
         ("1", "kim@corp.example", false, "kim", Err("has not verified")),
         ("1", "kim@corp.example", true, "kim", Ok("kim")),

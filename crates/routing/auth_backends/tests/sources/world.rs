@@ -108,7 +108,8 @@ impl World {
         }
         let list = Value::Text(serde_json::to_string(list).unwrap());
         self.sources.configure(&auth_backends::Settings::default());
-        self.sources.configure(&Values([("sources.list", list)].into()).read());
+        self.sources
+            .configure(&Values([("auth_backends.list", list)].into()).read());
     }
 
     pub(crate) fn skip(&self, time: Duration) {

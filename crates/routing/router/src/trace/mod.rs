@@ -40,7 +40,7 @@ use writer::Writer;
 #[effects(none)]
 pub struct TraceSettings {
     /// A trace records the path of a message, but not its text. 0 turns tracing off and deletes existing traces.
-    #[property("trace.keep_days", "Keep message traces for", range = 0..=90)]
+    #[property("trace.retention_days", "Keep message traces for", range = 0..=90)]
     #[default(3)]
     pub keep_days: u32,
     /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Strangers

@@ -37,8 +37,8 @@ pub(crate) const QUEUE: Limit = Limit {
     subject: "Stanzas that wait for one connection to another server",
     unit: Unit::Count,
     bounds: &[
-        ("connection", Bound::Property("s2s.max_waiting")),
-        ("remote domains", Bound::PartOf("s2s.max_waiting", QUEUE_DIVISOR)),
+        ("connection", Bound::Property("s2s.max_queued")),
+        ("remote domains", Bound::PartOf("s2s.max_queued", QUEUE_DIVISOR)),
     ],
     excess: "The stanza is refused.",
 };

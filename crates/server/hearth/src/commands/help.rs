@@ -6,9 +6,12 @@ use std::fmt::Write as _;
 const GROUPS: &[(&str, &str)] = &[
     ("Start", "run config property host certificate clock"),
     ("Watch", "status check self-test health warning log audit job trace"),
-    ("Accounts", "account group invite registration source session lockout"),
+    (
+        "Accounts",
+        "account group invite registration auth-backend session lockout",
+    ),
     ("Administrators", "admin token"),
-    ("Chat", "room message announce archive compliance file published"),
+    ("Chat", "room message announce archive compliance file pubsub"),
     ("Spam and abuse", "report sender stranger blocklist rule"),
     ("Connections", "cluster s2s component calls mail"),
     ("Other programs", "webhook feed hook"),

@@ -233,7 +233,7 @@ pub(super) static KEYS: &[Key] = &[
     Key {
         example: Some("\"/usr/share/hearth/web-client\""),
         ..key(
-            "http.chat_page_directory",
+            "http.web_client_directory",
             "The directory with the files of the chat page: the npm package converse.js, unpacked. Default: web-client in \
              the data directory, or ../share/hearth/web-client from the directory of the program.",
             Kind::Text(FILE_OR_NONE),
@@ -305,7 +305,7 @@ pub(super) static KEYS: &[Key] = &[
         )
     },
     key(
-        "cluster.server_id",
+        "cluster.node_id",
         "Identifies this server in a cluster, so that after a crash it replaces its own entry in the list of servers. \
          Set it only if the data directory is lost at a restart, as in Kubernetes. Two servers with the same ID must \
          never run at the same time. Default: a random ID, kept in the data directory.",

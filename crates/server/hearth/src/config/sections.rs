@@ -259,7 +259,7 @@ impl Config {
         let backend_files = self.database.backend_files.iter_mut();
         paths.extend(backend_files.map(|path| ("database.backend_files", path)));
         let chat_page = self.http.chat_page_directory.as_mut();
-        paths.extend(chat_page.map(|path| ("http.chat_page_directory", path)));
+        paths.extend(chat_page.map(|path| ("http.web_client_directory", path)));
         paths
     }
 

@@ -106,7 +106,7 @@ fn the_key_of_the_configuration_must_be_that_of_the_backup() {
 fn a_server_makes_backups_by_itself() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
-    let server = home.start_with(&[("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1")]);
+    let server = home.start_with(&[("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")]);
     let began = Instant::now();
     let backup = loop {
         let files = fs::read_dir(home.path("data/backups")).into_iter().flatten();

@@ -290,7 +290,7 @@ fn the_latest_log_lines_of_a_server_are_printed() {
     let lines = |options: &[&str]| home.hearth(&[&about_hosts[..], options].concat()).done();
     assert!(lines(&[]).contains(" INFO  "), "{}", home.read("log"));
     assert_eq!(lines(&["--level", "error"]), "");
-    assert_eq!(lines(&["--part", "other"]), "");
+    assert_eq!(lines(&["--module", "other"]), "");
     home.hearth(&["log", "--level", "loud"])
         .failed(1, "the level must be error, warn, info, debug or trace");
     server.stop();

@@ -32,7 +32,7 @@ pub struct Settings {
     #[property("mail.sender", "Sender address", text = SENDER)]
     pub sender: String,
     /// These addresses are notified of each new serious warning, such as a failed server or backup.
-    #[property("mail.warn", "Mail addresses for serious warnings", list = ADDRESSES)]
+    #[property("mail.warning_recipients", "Mail addresses for serious warnings", list = ADDRESSES)]
     #[effects(LastingAccess, Outbound)]
     pub warn: Vec<String>,
 }

@@ -62,7 +62,7 @@ impl Converter<'_> {
                     sources.all.push((name, settings));
                     sources.of_groups = sources.of_groups.or(has_groups.then_some(name));
                     self.remark(text!(
-                        "Passwords are checked by the source {name}. Try it with: hearth source test {host} {name}",
+                        "Passwords are checked by the source {name}. Try it with: hearth auth-backend test {host} {name}",
                         host = self.data.addresses.host()
                     ));
                 }
