@@ -1,5 +1,6 @@
 //! Setting a system property, in two steps: the name, then the value.
 
+use base::aliases::NameKind;
 use i18n::text;
 use ops::{
     OpsError,
@@ -45,11 +46,15 @@ pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, Ops
         return Err(OpsError::Field(text!("enter a value")));
     };
     let set = caller.call(SetProperty::of(name(first), value)).await?;
-    Ok(Report::note(confirmation(&set)))
+    let note = match first.get("name").and_then(|name| NameKind::Property.find(name)) {
+        Some(alias) => format!("{} {alias}.", confirmation(&set)),
+        None => confirmation(&set),
+    };
+    Ok(Report::note(note))
 }
 
 fn name(form: &Form) -> &str {
-    form.get("name").unwrap_or_default()
+    NameKind::Property.current(form.get("name").unwrap_or_default())
 }
 
 fn confirmation(property: &Property) -> String {

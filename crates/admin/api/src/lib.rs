@@ -21,6 +21,7 @@
 //! | the OpenAPI description | `description` |
 //! | the API for commands, without a listener; addresses of their requests | `local`; `url` |
 
+mod aliases;
 mod auth;
 mod description;
 mod endpoint;
@@ -40,6 +41,7 @@ use axum::Router;
 use ops::Services;
 use tokio_util::task::TaskTracker;
 
+pub use aliases::DEPRECATION_NOTICE;
 pub use description::description;
 pub use endpoint::{Endpoint, declare};
 pub use local::LocalApi;

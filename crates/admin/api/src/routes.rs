@@ -7,13 +7,16 @@ use axum::{
     body::to_bytes,
     extract::{FromRequestParts as _, RawPathParams, Request, State},
     http::{StatusCode, header::CONTENT_TYPE},
-    response::Response,
+    response::{IntoResponse as _, Response},
     routing::{MethodFilter, get, on},
 };
-use ops::{Actor, Method};
+use ops::{
+    Actor, Method,
+    aliases::{Alias, NameKind},
+};
 
 use crate::{
-    Api,
+    Api, aliases,
     description::description,
     endpoint::{Endpoint, Endpoints},
     problem::Problem,
@@ -32,17 +35,25 @@ pub fn table() -> Vec<Endpoint> {
 
 /// Router for all endpoints of the table.
 pub(crate) fn protected() -> Router<Api> {
-    let router = table().into_iter().fold(Router::new(), |router, endpoint| {
+    let router = table().into_iter().fold(Router::new(), |mut router, endpoint| {
         let method = match endpoint.route.method {
             Method::Get => MethodFilter::GET,
             Method::Post => MethodFilter::POST,
             Method::Put => MethodFilter::PUT,
             Method::Delete => MethodFilter::DELETE,
         };
-        let (path, endpoint) = (format!("{BASE}{}", endpoint.route.path), Arc::new(endpoint));
-        let handler =
-            move |State(api): State<Api>, request: Request| async move { handle(&api, &endpoint, request).await };
-        router.route(&path, on(method, handler))
+        let current = endpoint.route.path;
+        let endpoint = Arc::new(endpoint);
+        let old_paths = NameKind::RestPath.aliases().filter(|alias| alias.new == current);
+        for alias in old_paths.map(Some).chain([None]) {
+            let path = alias.map_or(current, |alias| alias.old);
+            let endpoint = Arc::clone(&endpoint);
+            let handler = move |State(api): State<Api>, request: Request| async move {
+                respond(&api, &endpoint, alias, request).await
+            };
+            router = router.route(&format!("{BASE}{path}"), on(method, handler));
+        }
+        router
     });
     router
         .fallback(async || Problem::not_found())
@@ -57,7 +68,20 @@ pub(crate) fn public() -> Router {
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
 }
 
-async fn handle(api: &Api, endpoint: &Endpoint, request: Request) -> Result<Response, Problem> {
+/// Handles a request and reports the deprecated names that it used, even if it fails.
+async fn respond(api: &Api, endpoint: &Endpoint, path_alias: Option<&'static Alias>, request: Request) -> Response {
+    let mut used_aliases = Vec::from_iter(path_alias);
+    let mut response = handle(api, endpoint, request, &mut used_aliases).await.into_response();
+    aliases::add_headers(response.headers_mut(), &used_aliases);
+    response
+}
+
+async fn handle(
+    api: &Api,
+    endpoint: &Endpoint,
+    request: Request,
+    used_aliases: &mut Vec<&'static Alias>,
+) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let actor = parts.extensions.remove::<Actor>();
     let actor = actor.ok_or_else(|| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR))?;
@@ -84,6 +108,7 @@ async fn handle(api: &Api, endpoint: &Endpoint, request: Request) -> Result<Resp
         values.retain(|(other, _)| other != field);
         values.push((field.to_owned(), String::from_utf8_lossy(value.as_bytes()).into()));
     }
+    used_aliases.extend(aliases::resolve(endpoint.route, &mut values)?);
     Ok(endpoint
         .content
         .label((endpoint.run)(&api.services, &actor, values).await?))

@@ -1,6 +1,6 @@
 //! The client of the REST API. It turns the request of an operation into HTTP, by the operation's route.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use anyhow::{Context, anyhow};
 use api::{LocalApi, Problem};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use http_body_util::{BodyExt as _, Limited, combinators::UnsyncBoxBody};
 use hyper::{
-    Request, Response,
+    HeaderMap, Request, Response,
     body::Body,
     client::conn::http1::{self, SendRequest},
     header::{CONTENT_TYPE, HOST},
@@ -26,6 +26,8 @@ pub struct Client {
     connection: Connection,
     /// The format of what is printed.
     pub output: Output,
+    /// Deprecation notices already printed. A command may repeat a request, for example to paginate.
+    printed_notices: HashSet<String>,
 }
 
 /// The way to the REST API.
@@ -69,7 +71,11 @@ impl Client {
     /// A client on this connection.
     #[must_use]
     pub fn new(connection: Connection, output: Output) -> Self {
-        Self { connection, output }
+        Self {
+            connection,
+            output,
+            printed_notices: HashSet::new(),
+        }
     }
 
     /// Fails if no server runs on the data directory. Without one, there are no sessions and no log.
@@ -199,12 +205,23 @@ impl Client {
         let too_late = |_| Failure::Operation(format!("the server took longer than {} s", timeout.as_secs()));
         let response = async {
             let response = self.exchange(http_request(route, fields)?).await?;
+            self.print_deprecation_notices(response.headers());
             match response.status().is_success() {
                 true => read_body(response).await.map(Ok),
                 false => read(read_body(response).await?).map(Err),
             }
         };
         tokio::time::timeout(timeout, response).await.map_err(too_late)?
+    }
+
+    fn print_deprecation_notices(&mut self, headers: &HeaderMap) {
+        for header in headers.get_all(api::DEPRECATION_NOTICE) {
+            if let Ok(notice) = header.to_str()
+                && self.printed_notices.insert(notice.to_owned())
+            {
+                eprintln!("hearth: {notice}");
+            }
+        }
     }
 
     /// Sends a request, and returns the response.

@@ -295,7 +295,7 @@ pub struct AuditEntry {
 
 impl Operation for ListAuditLog {
     const NAME: &str = "audit.list";
-    const ROUTE: Route = Route::get("/audit");
+    const ROUTE: Route = Route::get("/audit").aliases(NameKind::Property, "target");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = AuditPage;

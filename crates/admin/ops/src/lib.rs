@@ -51,6 +51,7 @@ use protocol::xep::Xep;
 
 pub use actor::{Actor, Needs, Role};
 pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
+pub use base::aliases;
 pub use base::settings::{self, Effect};
 pub use error::OpsError;
 pub use operation::{

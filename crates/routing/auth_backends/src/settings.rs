@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::aliases::NameKind;
 use base::settings::{Check, DAY, Properties, Values, is_secret_name};
 use i18n::{StaticText, Text, text};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -85,6 +86,11 @@ impl Settings {
                 .iter()
                 .filter_map(|(name, secret)| Some((name.strip_prefix(&prefix)?.to_owned(), secret.clone())));
             source.settings.extend(own);
+            for alias in NameKind::BackendSetting.aliases() {
+                if let Some(value) = source.settings.remove(alias.old) {
+                    source.settings.entry(alias.new.to_owned()).or_insert(value);
+                }
+            }
         }
         let directories: Vec<Map<String, Value>> = parse(&self.directories).unwrap_or_default();
         list.extend(

@@ -6,6 +6,7 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use base::aliases::NameKind;
 use jiff::Timestamp;
 
 use crate::{
@@ -203,6 +204,9 @@ impl AuditLog {
         );
         let (actor, operation, target) = (filter.actor.as_str(), filter.operation.as_str(), filter.target.as_str());
         let (text, host) = (filter.text.as_str(), filter.host.as_str());
+        // Entries record the name that a property had at the time, so search for both.
+        let current_target = NameKind::Property.current(target);
+        let original_target = NameKind::Property.original(current_target);
         let address_suffix = format!("@{host}/");
         let values = args![
             filter.before.unwrap_or(i64::MAX),
@@ -213,7 +217,8 @@ impl AuditLog {
             operation,
             operation,
             target,
-            target,
+            current_target,
+            original_target,
             text,
             text,
             text,
@@ -239,6 +244,8 @@ macro_rules! page {
             "actor, ?) > 0) AND (? = '' OR ",
             $find,
             "action, ?) > 0) AND (? = '' OR ",
+            $find,
+            "target, ?) > 0 OR ",
             $find,
             "target, ?) > 0) AND (? = '' OR ",
             $find,

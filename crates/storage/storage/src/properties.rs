@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base::aliases::NameKind;
 use i18n::StaticText;
 use jiff::Timestamp;
 
@@ -124,7 +125,7 @@ impl Properties {
         let read = |row: &Row| {
             Ok(Property {
                 scope: Scope::read(row.text(0)?),
-                name: row.text(1)?,
+                name: current_name(&row.text(1)?),
                 value: row.text(2)?,
                 is_sealed: row.int(3)? != 0,
             })
@@ -136,7 +137,7 @@ impl Properties {
     #[crate::boxed]
     pub async fn is_sealed(&self, name: &str) -> Result<bool, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM properties WHERE name = ? AND is_sealed = 1";
-        let row = self.db.row(COUNT, args![name]).await?;
+        let row = self.db.row(COUNT, args![stored_name(name)]).await?;
         row.map_or(Ok(false), |row| Ok(row.int(0)? > 0))
     }
 
@@ -146,14 +147,14 @@ impl Properties {
         const MASK: &str = "UPDATE property_changes SET \
                             value_before = CASE WHEN value_before IS NULL THEN NULL ELSE ? END, \
                             value_after = CASE WHEN value_after IS NULL THEN NULL ELSE ? END WHERE name = ?";
-        let values = args![Audit::MASK, Audit::MASK, name];
+        let values = args![Audit::MASK, Audit::MASK, stored_name(name)];
         self.db.execute(MASK, values).await.map(|_| ())
     }
 
     /// Reads the value in this scope only.
     #[crate::boxed]
     pub async fn get(&self, scope: &Scope, name: &str) -> Result<Option<String>, StorageError> {
-        let row = self.db.row(GET, args![scope.text(), name]).await?;
+        let row = self.db.row(GET, args![scope.text(), stored_name(name)]).await?;
         row.map(|row| row.text(0)).transpose()
     }
 
@@ -191,7 +192,7 @@ impl Properties {
                               FROM property_changes WHERE id < ? AND name = ? ORDER BY id DESC LIMIT ?";
         let (before, limit) = (before.unwrap_or(i64::MAX), i64::from(limit));
         let rows = match name {
-            Some(name) => self.db.rows(OF_ONE, args![before, name, limit]).await?,
+            Some(name) => self.db.rows(OF_ONE, args![before, stored_name(name), limit]).await?,
             None => self.db.rows(PAGE, args![before, limit]).await?,
         };
         rows.iter().map(PropertyChange::read).collect()
@@ -298,7 +299,7 @@ impl Properties {
             audit,
         } = *change;
         let before = tx
-            .row(GET, args![scope.text(), name])
+            .row(GET, args![scope.text(), stored_name(name)])
             .await?
             .map(|row| Ok::<_, StorageError>((row.text(0)?, row.int(1)? != 0)))
             .transpose()?;
@@ -308,10 +309,10 @@ impl Properties {
         }
         match value {
             Some(value) => {
-                let values = args![scope.text(), name, value, i64::from(is_sealed)];
+                let values = args![scope.text(), stored_name(name), value, i64::from(is_sealed)];
                 tx.execute(SET, values).await?
             }
-            None => tx.execute(UNSET, args![scope.text(), name]).await?,
+            None => tx.execute(UNSET, args![scope.text(), stored_name(name)]).await?,
         };
         let was_sealed = before.as_ref().is_some_and(|(_, was_sealed)| *was_sealed);
         let audit_of = |is_sealed: bool| if is_sealed { Audit::Masked } else { audit };
@@ -330,7 +331,7 @@ impl Properties {
     ) -> Result<(), StorageError> {
         const RECORD: &str = "INSERT INTO property_changes (changed_at, actor, scope, name, value_before, value_after) \
                               VALUES (?, ?, ?, ?, ?, ?)";
-        let values = args![self.clock.now(), actor, scope.text(), name, before, after];
+        let values = args![self.clock.now(), actor, scope.text(), stored_name(name), before, after];
         tx.execute(RECORD, values).await.map(|_| ())
     }
 }
@@ -344,6 +345,15 @@ const SET: Sql = Sql::differing(
     "INSERT INTO properties (scope, name, value, is_sealed) VALUES (?, ?, ?, ?) \
      ON DUPLICATE KEY UPDATE value = VALUES(value), is_sealed = VALUES(is_sealed)",
 );
+
+/// Returns the name under which a property is stored. Rows keep their name when the property is renamed.
+fn stored_name(name: &str) -> &str {
+    NameKind::Property.original(name)
+}
+
+fn current_name(stored: &str) -> String {
+    NameKind::Property.current(stored).to_owned()
+}
 
 fn check(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageError> {
     let bounds = [
@@ -388,7 +398,7 @@ impl PropertyChange {
             at: row.time(1)?,
             actor: row.text(2)?,
             scope: Scope::read(row.text(3)?),
-            name: row.text(4)?,
+            name: current_name(&row.text(4)?),
             before: row.maybe_text(5)?,
             after: row.maybe_text(6)?,
         })

@@ -10,6 +10,7 @@
 //! | cryptographically secure randomness | [`random`] |
 //! | typed requests between nodes, independent of the transport | [`rpc`] |
 
+pub mod aliases;
 pub mod jobs;
 pub mod limits;
 pub mod logging;

@@ -5,6 +5,7 @@ use import::openfire::Counterpart;
 use ops::{
     Actor, Operation as _, Services,
     accounts::{ListOfflineMessages, ShowAccount},
+    aliases::NameKind,
     audit::ListAuditLog,
     cluster::{ListNodes, Node, ShowCluster},
     openfire_api::{ListValues, SetValues},
@@ -187,9 +188,18 @@ async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     Ok(all)
 }
 
+/// Resolves a deprecated property name. The notice is logged, because these responses imitate Openfire's.
+fn current_name(name: &str) -> &str {
+    let Some(alias) = NameKind::Property.find(name) else {
+        return name;
+    };
+    tracing::warn!("Openfire API request: {alias}");
+    alias.new
+}
+
 async fn property(call: &Call, key: &str) -> Result<String, Failure> {
     let counterpart = Counterpart::of(key);
-    let name = counterpart.map_or(key, |it| it.name);
+    let name = counterpart.map_or_else(|| current_name(key), |it| it.name);
     let found = properties(call).await?.into_iter().find(|(known, _)| known == name);
     let missing = || {
         Failure::new(
@@ -206,7 +216,7 @@ async fn property(call: &Call, key: &str) -> Result<String, Failure> {
 /// Sets a property of this server, by its own name or by Openfire's. Any other name is only stored.
 async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), Failure> {
     let counterpart = Counterpart::of(key);
-    let name = counterpart.map_or(key, |it| it.name).to_owned();
+    let name = counterpart.map_or_else(|| current_name(key), |it| it.name).to_owned();
     if key == "xmpp.domain" {
         return Err(Failure::invalid("The domain cannot be changed."));
     } else if call

@@ -1,6 +1,7 @@
 //! `/history`: past changes of properties, and undo.
 
 use askama::Template;
+use base::aliases::NameKind;
 use ops::{
     Operation as _, OpsError,
     properties::{ChangePage, ListPropertyChanges, PropertyChange, PropertyEdit, UndoPropertyChange},
@@ -38,7 +39,7 @@ struct Page {
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {
-    let name = request.query.get("name");
+    let name = NameKind::Property.current(&request.query.get("name")).to_owned();
     let list = ListPropertyChanges {
         name: Some(name.clone()).filter(|name| !name.is_empty()),
         page: request.page("before", PAGE),

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
+use base::aliases::NameKind;
 use i18n::text;
 use ops::{
     Operation as _, OpsError,
@@ -19,7 +20,7 @@ use crate::{
     error_page::{self, rendered},
     format,
     frame::Frame,
-    language::{Label, filters},
+    language::{Label, filters, t1},
     page_request::{Answer, PageRequest},
     routes::Route,
     setting_field::{SettingField, in_words, sent_value, source},
@@ -68,6 +69,10 @@ const CHANGES: u32 = 10;
 const VALUE: &str = "value";
 
 async fn page(request: PageRequest) -> Answer {
+    if let Some(alias) = NameKind::Property.find(request.param("name")) {
+        let notice = t1("This property has been renamed to {0}.", alias.new);
+        return Ok(request.done_saying(&path(alias.new), &notice));
+    }
     show(&request, None).await
 }
 
@@ -97,11 +102,11 @@ async fn set(request: PageRequest) -> Answer {
 }
 
 async fn unset(request: PageRequest) -> Answer {
-    let edit = PropertyEdit::Unset(scope(&request), request.param("name"));
+    let edit = PropertyEdit::Unset(scope(&request), property_name(&request));
     require_confirmation(&request, edit).await?;
     let unset = request
         .call(UnsetProperty {
-            name: request.param("name").to_owned(),
+            name: property_name(&request).to_owned(),
             scope: scope(&request),
             confirmed: true,
         })
@@ -119,7 +124,7 @@ async fn encrypt(request: PageRequest) -> Answer {
     }
     match request
         .call(EncryptProperty {
-            name: request.param("name").to_owned(),
+            name: property_name(&request).to_owned(),
         })
         .await
     {
@@ -147,7 +152,7 @@ pub(super) fn path(name: &str) -> String {
 async fn find(request: &PageRequest) -> Result<Property, OpsError> {
     request
         .call(ShowProperty {
-            name: request.param("name").to_owned(),
+            name: property_name(request).to_owned(),
         })
         .await
 }
@@ -209,4 +214,9 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
         field.value.clear();
     }
     field
+}
+
+/// Returns the current name of the property in the URL.
+fn property_name(request: &PageRequest) -> &str {
+    NameKind::Property.current(request.param("name"))
 }

@@ -1,6 +1,7 @@
 //! `/settings`: all settings that can be changed while the server runs, by topic, and a search for them.
 
 use askama::Template;
+use base::aliases::NameKind;
 use ops::{
     Operation as _,
     properties::{ListProperties, Property, PropertySource},
@@ -78,7 +79,7 @@ const SYNONYMS: [(&str, &str); 7] = [
 /// Settings that have every word of this text in their label, help, topic or name, in any case. Those that have the
 /// text itself, or have it in their label, are first.
 pub(super) fn found(infos: Vec<Property>, text: &str) -> Vec<SettingRow> {
-    let text = text.trim().to_lowercase();
+    let text = NameKind::Property.current(text.trim()).to_lowercase();
     let rows = infos.into_iter().map(SettingRow::of);
     let mut found: Vec<(usize, SettingRow)> = rows.filter_map(|row| Some((rank(&row, &text)?, row))).collect();
     found.sort_by_key(|(rank, row)| (*rank, row.info.place));

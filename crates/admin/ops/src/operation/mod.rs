@@ -30,6 +30,7 @@ use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 pub mod prelude {
     pub use std::sync::Arc;
 
+    pub use base::aliases::NameKind;
     pub use base::jobs::{Done, HOUR, Job, MINUTE};
     pub use clap::{Args, ValueEnum};
     pub use i18n::{StaticText, Text, Translatable, counted, text};

@@ -1,5 +1,7 @@
 //! The place of an operation in the REST API.
 
+use base::aliases::NameKind;
+
 /// Method and path of an operation, and the form of its request and response.
 ///
 /// A name in braces is a field of the request: `/rooms/{room}`. The other fields are in the query, or in the
@@ -20,6 +22,8 @@ pub struct Route {
     pub success: Success,
     /// Whether only users of the server's machine may send the request.
     pub is_local: bool,
+    /// The field that accepts deprecated names, as declared with [`Route::aliases`].
+    pub aliased_field: Option<(NameKind, &'static str)>,
 }
 
 /// An HTTP method.
@@ -94,6 +98,7 @@ impl Route {
             header: None,
             success: Success::Done,
             is_local: false,
+            aliased_field: None,
         }
     }
 
@@ -147,6 +152,16 @@ impl Route {
     #[must_use]
     pub const fn local(self) -> Self {
         Self { is_local: true, ..self }
+    }
+
+    /// Accepts deprecated names in `field`, which is either a name or a map keyed by name. Write a nested field as
+    /// `body/settings`.
+    #[must_use]
+    pub const fn aliases(self, kind: NameKind, field: &'static str) -> Self {
+        Self {
+            aliased_field: Some((kind, field)),
+            ..self
+        }
     }
 
     /// Whether the method is not `GET`.

@@ -40,7 +40,10 @@ pub(super) fn is_confirmed() -> bool {
 
 impl Operation for SetProperty {
     const NAME: &str = "property.set";
-    const ROUTE: Route = Route::put("/properties/{name}").body("NewValue").query(&["confirmed"]);
+    const ROUTE: Route = Route::put("/properties/{name}")
+        .body("NewValue")
+        .query(&["confirmed"])
+        .aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Owner;
     // Each property declares its own effects, which `write` authorises.
     const EFFECTS: &[Effect] = &[];
@@ -104,7 +107,7 @@ pub struct UnsetProperty {
 
 impl Operation for UnsetProperty {
     const NAME: &str = "property.unset";
-    const ROUTE: Route = Route::delete("/properties/{name}");
+    const ROUTE: Route = Route::delete("/properties/{name}").aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Owner;
     // Each property declares its own effects, which `write` authorises.
     const EFFECTS: &[Effect] = &[];
@@ -142,7 +145,9 @@ pub struct SetProperties {
 
 impl Operation for SetProperties {
     const NAME: &str = "property.set-all";
-    const ROUTE: Route = Route::put("/settings").body("NewValues");
+    const ROUTE: Route = Route::put("/settings")
+        .body("NewValues")
+        .aliases(NameKind::Property, "values");
     const NEEDS: Needs = Needs::Owner;
     // Each property declares its own effects, which `write` authorises.
     const EFFECTS: &[Effect] = &[];

@@ -53,7 +53,7 @@ pub struct PropertyChange {
 
 impl Operation for ListPropertyChanges {
     const NAME: &str = "property.history";
-    const ROUTE: Route = Route::get("/history");
+    const ROUTE: Route = Route::get("/history").aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = ChangePage;

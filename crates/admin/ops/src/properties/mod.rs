@@ -136,7 +136,7 @@ pub enum PropertySource {
 
 impl Operation for ListProperties {
     const NAME: &str = "property.list";
-    const ROUTE: Route = Route::get("/properties");
+    const ROUTE: Route = Route::get("/properties").aliases(NameKind::Property, "text");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = PropertyList;
@@ -181,7 +181,7 @@ pub struct ShowProperty {
 
 impl Operation for ShowProperty {
     const NAME: &str = "property.get";
-    const ROUTE: Route = Route::get("/properties/{name}");
+    const ROUTE: Route = Route::get("/properties/{name}").aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Server;
     const EFFECTS: &[Effect] = &[];
     type Output = Property;

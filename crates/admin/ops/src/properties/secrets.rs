@@ -16,7 +16,7 @@ pub struct EncryptProperty {
 
 impl Operation for EncryptProperty {
     const NAME: &str = "property.encrypt";
-    const ROUTE: Route = Route::post("/properties/{name}/encrypt");
+    const ROUTE: Route = Route::post("/properties/{name}/encrypt").aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
     type Output = Property;
@@ -177,5 +177,6 @@ impl Properties {
 
 /// Context for the encryption: an encrypted value cannot be used for another property.
 fn context(name: &str) -> String {
-    format!("property {name}")
+    // Values that were encrypted before a rename must remain readable.
+    format!("property {}", NameKind::Property.original(name))
 }

@@ -49,7 +49,9 @@ pub struct SetSource {
 
 impl Operation for SetSource {
     const NAME: &str = "source.set";
-    const ROUTE: Route = Route::put("/auth-backends/{host}/{name}").body("SourceChange");
+    const ROUTE: Route = Route::put("/auth-backends/{host}/{name}")
+        .body("SourceChange")
+        .aliases(NameKind::BackendSetting, "body/settings");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
@@ -91,7 +93,9 @@ pub struct TestSource {
 
 impl Operation for TestSource {
     const NAME: &str = "source.test";
-    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/test").optional_body("SourceTest");
+    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/test")
+        .optional_body("SourceTest")
+        .aliases(NameKind::BackendSetting, "change/settings");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
     type Output = SourceReport;

@@ -6,13 +6,10 @@ use std::fmt::Write as _;
 const GROUPS: &[(&str, &str)] = &[
     ("Start", "run config property host certificate clock"),
     ("Watch", "status check self-test health warning log audit job trace"),
-    (
-        "Accounts",
-        "account group invite registration auth-backend session lockout",
-    ),
+    ("Accounts", "account group invite registration auth-backend session"),
     ("Administrators", "admin token"),
     ("Chat", "room message announce archive compliance file pubsub"),
-    ("Spam and abuse", "report sender stranger blocklist rule"),
+    ("Spam and abuse", "report sender stranger blocklist rule lockout"),
     ("Connections", "cluster s2s component calls mail"),
     ("Other programs", "webhook feed hook"),
     ("Backup and move", "backup restore import"),

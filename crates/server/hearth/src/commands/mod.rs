@@ -1,6 +1,7 @@
 //! The commands that need the configuration or the data directory themselves. The crate `cli` has all others: `backend`
 //! connects them with the server, or with the database.
 
+mod aliases;
 mod backend;
 mod calls;
 mod check;
@@ -92,6 +93,10 @@ impl Invocation {
     /// Parses the arguments. Exits the process if they are invalid or ask for help.
     pub(crate) fn read() -> (Self, Command) {
         let matches = parser().get_matches();
+        // Child processes inherit the arguments, and their parent has already printed the notices.
+        if !owner_process::is_current() && !calls::is_secret_reader() {
+            aliases::print_notices(&matches);
+        }
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let sources = Sources {
             file: options.config.clone(),
@@ -124,7 +129,7 @@ fn program() -> clap::Command {
 
 /// The program as it parses its arguments.
 fn parser() -> clap::Command {
-    help::in_groups(add_flags(program()))
+    help::in_groups(aliases::register(add_flags(program()), ""))
 }
 
 /// Runs any command except `run`.

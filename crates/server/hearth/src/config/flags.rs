@@ -38,7 +38,7 @@ pub fn flags_of(matches: &ArgMatches) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-pub(super) fn flag_of(name: &str) -> String {
+pub(crate) fn flag_of(name: &str) -> String {
     format!("--{}", name.replace(['.', '_'], "-"))
 }
 

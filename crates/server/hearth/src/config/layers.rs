@@ -12,7 +12,9 @@ use std::{
 use base::settings::{Catalogue, Value, nearest};
 use storage::DatabaseKind;
 
-use super::{Config, Problem, ProblemKind, Problems, environment, file, keys::KEYS, keys::Key, problem::is_in_section};
+use super::{
+    Config, Problem, ProblemKind, Problems, aliases, environment, file, keys::KEYS, keys::Key, problem::is_in_section,
+};
 
 /// Sources of a configuration.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,8 @@ pub struct Configuration {
     pub catalogue: Arc<Catalogue>,
     /// Environment variables that are no settings.
     pub(super) unknown_variables: Vec<Problem>,
+    /// One notice for each deprecated name in the file or the environment.
+    pub(super) deprecations: Vec<String>,
     origins: HashMap<&'static str, Origin>,
 }
 
@@ -132,6 +136,7 @@ impl<'a> Loader<'a> {
             pins: Vec::new(),
             catalogue: Arc::new(properties.clone()),
             unknown_variables: Vec::new(),
+            deprecations: Vec::new(),
             origins: HashMap::new(),
         };
         Self {
@@ -142,8 +147,11 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds a layer that overrides the earlier ones.
-    fn layer(&mut self, (given, problems): (Vec<RawSetting>, Vec<Problem>)) {
+    fn layer(&mut self, (mut given, problems): (Vec<RawSetting>, Vec<Problem>)) {
         self.problems.extend(problems);
+        let notices = aliases::resolve(&mut given, &mut self.problems);
+        self.configuration.deprecations.extend(notices);
+
         let mut names: HashMap<&'static str, String> = HashMap::new();
         for given in given {
             let origin = given.origin.clone();

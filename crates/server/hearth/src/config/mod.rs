@@ -10,6 +10,7 @@
 //! | error messages | `problem` |
 //! | `hearth config sample`, `hearth config show` | `sample`, `show` |
 
+mod aliases;
 mod data_dir;
 mod environment;
 mod field;
@@ -32,6 +33,7 @@ use std::path::{Path, PathBuf};
 pub use data_dir::{DataDir, DataDirError, DataDirLock};
 pub use environment::CONFIG_VARIABLE;
 pub use file::{DEFAULT_FILE, SYSTEM_FILE, is_toml};
+pub(crate) use flags::flag_of;
 pub use flags::{add_flags, flags_of};
 pub use keys::mask_url;
 pub use layers::{Configuration, Origin, Pin, Sources, to_toml};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use base::aliases::Alias;
 use i18n::StaticText;
 
 use super::Origin;
@@ -40,6 +41,8 @@ pub(super) enum ProblemKind {
     },
     /// The source cannot be read, is not UTF-8, or is not TOML.
     Unreadable(String),
+    /// One source uses both a deprecated name and its replacement.
+    OldAndNewName(&'static Alias),
 }
 
 /// All errors of a configuration, reported together.
@@ -85,6 +88,9 @@ impl fmt::Display for ProblemKind {
             Self::Empty { name } => write!(f, "{name} is empty: give at least one"),
             Self::Impossible { name, value, why } => write!(f, "{name} = {value} is not possible: {why}"),
             Self::Unreadable(why) => f.write_str(why),
+            Self::OldAndNewName(Alias { old, new, .. }) => {
+                write!(f, "`{old}` is a deprecated name for `{new}`; set only one of them")
+            }
         }
     }
 }

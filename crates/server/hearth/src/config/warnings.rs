@@ -36,6 +36,7 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
         .filter(|(path, _)| is_world_readable(path))
         .map(warning)
         .chain(environment::warning(&configuration.unknown_variables))
+        .chain(configuration.deprecations.iter().cloned())
         .collect()
 }
 
