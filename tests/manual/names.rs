@@ -22,6 +22,10 @@ fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
     settings.extend(entries("configuration.md")?);
     let mut unknown = Vec::new();
     for document in crate::documents()? {
+        // This generated page exists to list the old names.
+        if document.ends_with("reference/deprecated-names.md") {
+            continue;
+        }
         for part in markdown::read(&document)? {
             let mut found = match &part.kind {
                 Kind::Code => unknown_commands(&part.text, &commands),

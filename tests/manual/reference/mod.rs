@@ -2,6 +2,7 @@
 //! operators and their scripts rely on: commands, configuration keys, properties and the REST API.
 
 mod commands;
+mod deprecated_names;
 mod rest;
 mod revocation;
 mod settings;
