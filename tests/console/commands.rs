@@ -552,3 +552,24 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     });
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_property_accepts_deprecated_names() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
+    let node = "urn:hearth:commands#set-property";
+    let (_, session) = owner.begin(node).await;
+    let with = |action: &str| format!("sessionid='{session}' action='{action}'");
+
+    let old_name = base::aliases::NameKind::Property.original("trace.retention_days");
+    owner
+        .command(node, &with("next"), &filled_form(&[("name", &[old_name])]))
+        .await;
+    let response = owner
+        .command(node, &with("complete"), &filled_form(&[("value", &["5"])]))
+        .await;
+    expect_completed(&response);
+    let xml = response.to_xml();
+    assert!(xml.contains("use `trace.retention_days` instead"), "{xml}");
+    Ok(())
+}

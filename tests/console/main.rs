@@ -64,6 +64,7 @@ mod cluster;
 mod commands;
 mod corpus;
 mod database;
+mod deprecated_names;
 mod devices;
 mod ended_login;
 mod every_page;

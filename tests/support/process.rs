@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Output};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -153,6 +153,13 @@ impl Home {
     pub fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = child::bounded(self.program()?, COMMAND_TIMEOUT);
         child::run(self.prepare(command.args(arguments)), input)
+    }
+
+    /// Runs a shell script on this data directory, with the path of the binary in `$HEARTH`.
+    pub fn run_script(&self, script: &Path) -> Result<Output> {
+        let mut command = child::bounded("sh", COMMAND_TIMEOUT);
+        command.arg(script).env("HEARTH", self.program()?);
+        Ok(self.prepare(&mut command).output()?)
     }
 
     /// Creates an account.

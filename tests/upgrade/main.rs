@@ -8,6 +8,7 @@
 //! `cluster/rolling.rs` upgrades a running cluster.
 
 mod contents;
+mod deprecated_names;
 mod mixed_versions;
 mod wrong_key;
 

@@ -84,3 +84,100 @@ fn renamed_flags(path: &str) -> Vec<(String, String)> {
 fn last_word(name: &str) -> &str {
     name.rsplit_once(' ').map_or(name, |(_, word)| word)
 }
+
+#[cfg(test)]
+mod tests {
+    use base::aliases::ALIASES;
+
+    use super::*;
+    use crate::{
+        commands::parser,
+        config::{Sources, show},
+        properties::catalogue,
+    };
+
+    const NAMES_0_1_0: &str = include_str!("../../../../../tests/upgrade/0.1.0/names.txt");
+
+    #[test]
+    fn every_public_name_of_0_1_0_resolves() {
+        let program = parser();
+        let properties = catalogue();
+        let keys = show(&Sources::default().load(&properties).expect("the defaults are valid"));
+        let endpoints = api::table();
+
+        for line in NAMES_0_1_0.lines().filter(|line| !line.starts_with('#')) {
+            let words: Vec<&str> = line.split(' ').collect();
+            let resolves = match words.as_slice() {
+                ["command", words @ ..] => resolve(&program, words).is_some(),
+                ["key", name] => keys.iter().any(|key| key.name == NameKind::ConfigKey.current(name)),
+                ["property", name] => {
+                    let current = NameKind::Property.current(name);
+                    properties.find(current).is_some() && NameKind::Property.original(current) == *name
+                }
+                ["backend", kind, names @ ..] => {
+                    let settings = auth_backends::Kind::named(kind).expect(line).settings();
+                    names.iter().all(|name| {
+                        settings
+                            .iter()
+                            .any(|setting| setting.name == NameKind::BackendSetting.current(name))
+                    })
+                }
+                ["route", path, methods @ ..] => methods.iter().all(|method| {
+                    let mut routes = endpoints.iter().map(|endpoint| endpoint.route);
+                    routes.any(|route| route.path == NameKind::RestPath.current(path) && route.method.name() == *method)
+                }),
+                _ => false,
+            };
+            assert!(resolves, "{line}");
+        }
+    }
+
+    #[test]
+    fn deprecated_commands_and_flags_resolve_with_notice() {
+        let program = parser();
+        for alias in ALIASES {
+            let (old, new) = match alias.kind {
+                NameKind::Command | NameKind::Flag => (alias.old.to_owned(), alias.new.to_owned()),
+                NameKind::ConfigKey => (
+                    format!("run {}", flag_of(alias.old)),
+                    format!("run {}", flag_of(alias.new)),
+                ),
+                NameKind::Property | NameKind::BackendSetting | NameKind::RestPath => continue,
+            };
+            let old_words: Vec<&str> = old.split(' ').collect();
+            let new_words: Vec<&str> = new.split(' ').collect();
+            assert_eq!(resolve(&program, &old_words).as_ref(), Some(&new));
+
+            let path = new.split(" --").next().unwrap_or_default();
+            let expected = format!("{}` instead", last_word(&new));
+            assert!(notices(path, &old_words).concat().ends_with(&expected), "{alias}");
+            assert!(notices(path, &new_words).is_empty(), "{alias}");
+        }
+    }
+
+    #[test]
+    fn values_that_look_like_deprecated_names_get_no_notice() {
+        assert!(notices("auth-backend show", &["auth-backend", "show", "example.org", "source"]).is_empty());
+        assert!(notices("account show", &["account", "show", "published"]).is_empty());
+        assert!(notices("room list", &["room", "list", "--", "--by"]).is_empty());
+    }
+
+    /// Looks up a command and its flags in the parser, and returns their current spelling.
+    fn resolve(program: &Command, words: &[&str]) -> Option<String> {
+        let mut command = program;
+        let mut resolved = Vec::new();
+        for word in words {
+            if let Some(long) = word.strip_prefix("--") {
+                let globals = program.get_arguments().filter(|argument| argument.is_global_set());
+                let flag = command.get_arguments().chain(globals).find(|argument| {
+                    argument.get_long() == Some(long) || argument.get_all_aliases().unwrap_or_default().contains(&long)
+                })?;
+                resolved.push(format!("--{}", flag.get_long()?));
+            } else {
+                command = command.find_subcommand(word)?;
+                resolved.push(command.get_name().to_owned());
+            }
+        }
+        Some(resolved.join(" "))
+    }
+}

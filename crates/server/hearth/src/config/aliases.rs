@@ -38,3 +38,91 @@ pub(super) fn resolve(layer: &mut [RawSetting], problems: &mut Vec<Problem>) -> 
     }
     notices
 }
+
+#[cfg(test)]
+mod tests {
+    use base::{aliases::Alias, settings::Value};
+
+    use super::*;
+    use crate::{
+        config::{Configuration, Problems, Sources, show, to_toml, warnings},
+        properties::catalogue,
+    };
+
+    #[test]
+    fn deprecated_names_apply_with_notice() {
+        for (prefix, alias, value) in cases() {
+            let old = format!("{prefix}{}", alias.old);
+            let new = format!("{prefix}{}", alias.new);
+            for (loaded, expected) in [
+                (load(&[&old], &[], &value), alias.to_string()),
+                (
+                    load(&[], &[&old], &value),
+                    notice(&variable_of(&old), &variable_of(&new)),
+                ),
+            ] {
+                let configuration = loaded.expect(alias.old);
+                assert_ne!(origin_of(&configuration, &new), Origin::Default.to_string());
+                assert!(warnings(&configuration).concat().contains(&expected), "{alias}");
+            }
+        }
+    }
+
+    #[test]
+    fn old_and_new_name_conflict_only_within_one_layer() {
+        for (prefix, alias, value) in cases() {
+            let old = format!("{prefix}{}", alias.old);
+            let new = format!("{prefix}{}", alias.new);
+            for loaded in [load(&[&old, &new], &[], &value), load(&[], &[&new, &old], &value)] {
+                assert_eq!(
+                    loaded.expect_err(alias.old).0[0].kind,
+                    ProblemKind::OldAndNewName(alias)
+                );
+            }
+
+            let layered = load(&[&new], &[&old], &value).expect(alias.old);
+            assert_eq!(origin_of(&layered, &new), variable_of(&old));
+        }
+    }
+
+    /// Returns every renamed key and property with its prefix in the file and a valid value.
+    fn cases() -> Vec<(&'static str, &'static Alias, Value)> {
+        let definitions = catalogue();
+        let keys = NameKind::ConfigKey
+            .aliases()
+            .map(|alias| ("", alias, Value::Text("chat1".to_owned())));
+        let pins = NameKind::Property.aliases().map(|alias| {
+            assert!(definitions.find(alias.old).is_none(), "{} is still declared", alias.old);
+            let definition = definitions.find(alias.new).expect(alias.new);
+            ("properties.", alias, definition.default.clone())
+        });
+        keys.chain(pins).collect()
+    }
+
+    fn load(in_file: &[&str], in_environment: &[&str], value: &Value) -> Result<Configuration, Problems> {
+        let file = tempfile::NamedTempFile::new().expect("failed to create a temporary file");
+        let lines: Vec<_> = in_file
+            .iter()
+            .map(|name| format!("{name} = {}", to_toml(value)))
+            .collect();
+        std::fs::write(file.path(), lines.join("\n")).expect("failed to write the configuration");
+
+        let sources = Sources {
+            file: Some(file.path().to_owned()),
+            environment: in_environment
+                .iter()
+                .map(|name| (variable_of(name).into(), value.to_string().into()))
+                .collect(),
+            flags: Vec::new(),
+        };
+        sources.load(&catalogue())
+    }
+
+    fn origin_of(configuration: &Configuration, name: &str) -> String {
+        show(configuration)
+            .into_iter()
+            .find(|key| key.name == name)
+            .expect(name)
+            .origin
+    }
+}
