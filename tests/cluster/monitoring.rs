@@ -133,3 +133,17 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     everywhere(&fleet, "hearth_muc_rooms ", 0)?;
     fleet.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
+    let fleet = Fleet::start_cluster(Kind::Postgres, 2, &["juliet"]).await?;
+    let juliet = fleet.go_online(2, "juliet").await?;
+    ensure!(!fleet.run(1, &["session", "list"])?.contains("juliet"));
+    let sessions = fleet.run(1, &["session", "list", "--all"])?;
+    ensure!(sessions.trim_end().ends_with(" n2"), "{sessions}");
+    juliet.leave().await?;
+
+    let jobs = fleet.run(1, &["job", "list"])?;
+    ensure!(jobs.contains(" n1 ") || jobs.contains(" n2 "), "{jobs}");
+    fleet.finish()
+}

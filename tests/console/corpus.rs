@@ -91,6 +91,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/sessions/one", "jid"),
     ("/sessions/announce", "reached"),
     ("/sessions/announce?reached=1", "silent"),
+    ("/sessions/announce?reached=1&silent=1", "nodes"),
     ("/cluster/nodes/1/caches/sessions", "text"),
     ("/cluster/nodes/1/caches/sessions", "after"),
     ("/backups/restore", "address"),

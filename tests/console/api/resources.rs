@@ -107,7 +107,7 @@ async fn a_session_can_be_listed_and_closed() -> Result<()> {
         );
         let hello = json!({ "text": "hello", "accounts": ["alice@localhost"], "keep": true });
         let announced = program.post("/announcements", &hello).is(200).json();
-        assert_eq!(announced, json!({ "sessions": 1, "silent": [] }));
+        assert_eq!(announced, json!({ "sessions": 1, "silent": [], "node_names": {} }));
         expect_audited_once(&program, "session.announce", "alice", "done: 1 session");
         let closed = program.delete("/sessions/alice%40localhost%2Fa%20b?reason=go+home");
         assert_eq!(closed.is(200).json(), json!({ "closed_sessions": 1 }));

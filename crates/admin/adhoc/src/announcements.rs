@@ -29,6 +29,6 @@ pub(super) async fn send(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     let reached = caller.call(announcement).await?;
     let sessions = counted(reached.sessions, "session has", "sessions have");
     let mut report = Report::note(format!("{sessions} received the message."));
-    report.notes.extend(silent(&reached.silent));
+    report.notes.extend(silent(&reached.silent, &reached.node_names));
     Ok(report)
 }

@@ -1,7 +1,7 @@
 //! Form fields of XEP-0133, and reading their values.
 
 use i18n::text;
-use ops::{OpsError, accounts::Password, sessions::Silent};
+use ops::{OpsError, accounts::Password, cluster::NodeNames, sessions::Silent};
 use protocol::{
     ns,
     xep::{
@@ -79,9 +79,10 @@ pub(super) fn text_of(form: &Form, var: &str) -> String {
 }
 
 /// Notes about servers that did not answer.
-pub(super) fn silent(servers: &[Silent]) -> impl Iterator<Item = Note> {
-    let note = |Silent { node, reason }: &Silent| Note::error(format!("server {node} does not answer: {reason}"));
-    servers.iter().map(note)
+pub(super) fn silent(servers: &[Silent], names: &NodeNames) -> impl Iterator<Item = Note> {
+    servers.iter().map(move |Silent { node, reason }| {
+        Note::error(format!("server {} does not answer: {reason}", names.of(*node)))
+    })
 }
 
 /// The password in the form. If the form has it twice, both must be the same.

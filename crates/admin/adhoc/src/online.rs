@@ -91,7 +91,7 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
                 )),
         );
     Ok(Report {
-        notes: silent(&found.silent).collect(),
+        notes: silent(&found.silent, &found.node_names).collect(),
         form: Some(form),
     })
 }
@@ -161,7 +161,7 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
                 filter: filter.clone(),
             })
             .await?;
-        found.notes = silent(&page.silent).collect();
+        found.notes = silent(&page.silent, &page.node_names).collect();
         read += page.sessions.len();
         for session in &page.sessions {
             found.add(&session.info);

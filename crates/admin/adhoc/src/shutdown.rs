@@ -75,7 +75,7 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
             ..Announce::default()
         };
         let reached = caller.call(announcement).await?;
-        report.notes.extend(silent(&reached.silent));
+        report.notes.extend(silent(&reached.silent, &reached.node_names));
     }
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(secs.into())).await;

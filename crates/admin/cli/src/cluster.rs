@@ -93,12 +93,19 @@ impl Handmade for Caches {
     const COMMAND: &str = "cluster.caches";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let Some(node) = client.call(&ShowCluster {}).await?.node else {
+        let cluster = client.call(&ShowCluster {}).await?;
+        let Some(node) = cluster.node else {
             return Err(Failure::Operation(OpsError::NoServer.to_string()));
         };
         let list = client.call(&ListCaches { node }).await?;
         let headings = ["CACHE", "ENTRIES", "BYTES", "MAX BYTES", "HITS", "MISSES", "EVICTIONS"];
-        client.output.table(&list.caches, headings, cache_row)
+        let mut table = Printout::table(&list.caches, headings, cache_row);
+        if cluster.members > 1 {
+            table.note = cluster
+                .name
+                .map(|name| format!("showing only the statistics of node {name}"));
+        }
+        client.output.print(&(), table)
     }
 }
 

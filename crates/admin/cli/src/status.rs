@@ -50,18 +50,20 @@ impl Handmade for Status {
             page: Page::first(1),
             ..ListSessions::default()
         };
+        let sessions = client.call(&sessions).await?;
         let mut report = Report {
             problems: Vec::new(),
             server: client.call(&ShowServer {}).await?,
             nodes: client.call(&ListNodes {}).await?.nodes,
-            sessions: client.call(&sessions).await?.total,
+            sessions: sessions.total,
             warnings: client.call(&ListWarnings {}).await?.warnings,
             self_test: client.call(&ReadSelfTest {}).await?,
             backup: client.call(&ReadLastBackup {}).await?,
         };
         report.nodes.sort_by(|a, b| a.name.cmp(&b.name));
         report.problems = report.problems();
-        client.output.print(&report, report.printout())
+        let note = sessions.incomplete_note().map(|note| format!("sessions: {note}"));
+        client.output.print(&report, report.printout().with_note(note))
     }
 }
 

@@ -224,6 +224,8 @@ pub enum OpsError {
     NoAnswer {
         /// Node ID.
         node: u64,
+        /// Node name, or the ID if the name is unavailable.
+        name: String,
         /// Reason.
         why: Text,
     },
@@ -290,6 +292,16 @@ impl From<crate::Denial> for OpsError {
 }
 
 impl OpsError {
+    /// A node did not respond. [`Services::call`](crate::Services::call) fills in its name.
+    #[must_use]
+    pub fn no_answer(node: u64, why: Text) -> Self {
+        Self::NoAnswer {
+            node,
+            name: node.to_string(),
+            why,
+        }
+    }
+
     /// Error for an unknown host. It names `hosts`, those that the actor may know.
     pub fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {
         Self::NoHost {

@@ -163,7 +163,7 @@ impl Translatable for OpsError {
             } => {
                 text!("clustering is off, but this server has not left the cluster within {secs} s: {why}")
             }
-            Self::NoAnswer { node, why } => text!("server {node} does not answer: {why}"),
+            Self::NoAnswer { name, why, .. } => text!("server {node} does not answer: {why}", node = name),
             Self::NotDrained { name, why } => text!("{name} cannot be drained: {why}"),
             Self::StillRunning { name, why } => text!("{name} cannot be removed: {why}"),
             Self::NoCache(name) => text!("there is no cache {name}"),

@@ -80,6 +80,11 @@ impl Services {
         }
     }
 
+    /// Name of the local node.
+    pub fn node_name(&self) -> &str {
+        &self.properties.node
+    }
+
     /// The present time. Tests can set this clock.
     pub fn now(&self) -> Timestamp {
         self.storage.now()

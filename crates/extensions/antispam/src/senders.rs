@@ -40,8 +40,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct SenderList {
     /// The senders with a [suspicion](SenderCounts::suspicion), then the busiest others. At most 300.
     pub senders: Vec<SenderCounts>,
-    /// Whether all nodes have answered.
-    pub is_complete: bool,
+    /// IDs of the nodes that did not respond.
+    pub unreachable_nodes: Vec<u64>,
 }
 
 /// Asks another node for its counts.
@@ -144,16 +144,15 @@ impl Senders {
 
     /// Lists the senders that write to strangers or hit limits, on all nodes.
     pub async fn list(&self) -> SenderList {
-        let answers = self.forwarder.call_others(&ListSenders, REQUEST_TIMEOUT).await;
-        let is_complete = answers.iter().all(Option::is_some);
+        let (answers, unreachable_nodes) = self.forwarder.gather(&ListSenders, REQUEST_TIMEOUT).await;
         let mut sums: HashMap<String, SenderCounts> = HashMap::new();
-        for counts in answers.into_iter().flatten().flatten().chain(self.own_senders()) {
+        for counts in answers.into_iter().flatten().chain(self.own_senders()) {
             let sum = sums.entry(counts.origin.clone());
             sum.and_modify(|sum| sum.add(&counts)).or_insert(counts);
         }
         SenderList {
             senders: worst(sums.into_values().collect()),
-            is_complete,
+            unreachable_nodes,
         }
     }
 

@@ -65,8 +65,8 @@ pub enum ConnectionState {
 pub struct RemoteConnections {
     /// The connections, sorted by the other server's domain. Each node lists at most 1,000.
     pub connections: Vec<RemoteConnection>,
-    /// Whether all nodes have answered.
-    pub is_complete: bool,
+    /// IDs of the nodes that did not respond.
+    pub unreachable_nodes: Vec<u64>,
 }
 
 /// Streams of one node, in numbers.
@@ -96,21 +96,16 @@ struct CloseConnections(String);
 impl Server {
     /// Lists the connections of all nodes.
     pub async fn connections(self: &Arc<Self>) -> RemoteConnections {
-        let answers = self
-            .router
-            .context()
-            .call_others(&ListConnections, ANSWER_TIMEOUT)
-            .await;
-        let is_complete = answers.iter().all(Option::is_some);
+        let (answers, unreachable_nodes) = self.router.context().gather(&ListConnections, ANSWER_TIMEOUT).await;
         let mut connections = self.own_connections();
-        connections.extend(answers.into_iter().flatten().flatten());
+        connections.extend(answers.into_iter().flatten());
         connections.sort_by(|one, other| {
             let key = |it: &RemoteConnection| (it.direction, it.node, it.since);
             (&one.remote, &one.local, key(one)).cmp(&(&other.remote, &other.local, key(other)))
         });
         RemoteConnections {
             connections,
-            is_complete,
+            unreachable_nodes,
         }
     }
 

@@ -30,7 +30,9 @@ impl RemoteServerControl for LocalRemoteServers {
             let found = self.0.connections().await;
             Ok(RemoteConnectionList {
                 connections: found.connections.into_iter().map(shown).collect(),
-                is_complete: found.is_complete,
+                is_complete: found.unreachable_nodes.is_empty(),
+                unreachable_nodes: found.unreachable_nodes,
+                ..RemoteConnectionList::default()
             })
         })
     }

@@ -3,6 +3,7 @@
 use ops::{
     accounts::Password,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal, CsrRequest, ImportRequest, KeyAlgorithm},
+    cluster::NodeNames,
     prelude::*,
 };
 
@@ -49,6 +50,9 @@ pub struct InstalledCertificate {
 pub struct FailedInstallation {
     /// Its node number.
     pub node: u64,
+    /// Its name.
+    #[serde(default)]
+    pub name: String,
     /// Reason.
     #[schema(value_type = String)]
     pub why: Text,
@@ -134,6 +138,7 @@ async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedI
         if let Err(error) = ask(cx, Some(node), CertificateAction::Import(request.clone())).await {
             failed.push(FailedInstallation {
                 node,
+                name: NodeNames::read(&cx, cx.actor).await.of(node),
                 why: error.text(),
             });
         }
@@ -192,8 +197,8 @@ impl InstalledCertificate {
     /// Outcome for the audit log. It contains only what every client can see in a TLS handshake.
     fn outcome(&self) -> String {
         let mut text = format!("done: {} for {}", self.fingerprint, self.hosts.join(", "));
-        for FailedInstallation { node, why } in &self.failed {
-            text += &format!("; failed on server {node}: {why}");
+        for FailedInstallation { name, why, .. } in &self.failed {
+            text += &format!("; failed on server {name}: {why}");
         }
         text
     }
@@ -204,7 +209,7 @@ impl InstalledCertificate {
         let failed = self
             .failed
             .iter()
-            .map(|server| format!("not imported on server {}: {}", server.node, server.why));
+            .map(|server| format!("not imported on server {}: {}", server.name, server.why));
         let failed = failed.collect::<Vec<_>>().join("\n");
         let text = format!("in use for {}: {}", self.hosts.join(", "), self.fingerprint);
         Printout::from(text).with_failure(Some(failed).filter(|failed| !failed.is_empty()))

@@ -71,7 +71,7 @@ async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Resu
     let reply = match node {
         Some(node) if cx.clustering.node() != Some(node) => {
             let reply = cx.clustering.live.certify(node, action).await;
-            reply.map_err(|why| OpsError::NoAnswer { node, why })?
+            reply.map_err(|why| OpsError::no_answer(node, why))?
         }
         _ => cx.subsystem::<dyn LocalCertificates>().handle(action).await,
     };
@@ -79,8 +79,5 @@ async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Resu
 }
 
 fn incompatible_version(node: Option<u64>) -> OpsError {
-    OpsError::NoAnswer {
-        node: node.unwrap_or_default(),
-        why: text!("it runs another version"),
-    }
+    OpsError::no_answer(node.unwrap_or_default(), text!("it runs another version"))
 }

@@ -1,6 +1,7 @@
 //! `/abuse`: domains and accounts that write to strangers or hit limits, each with a button that stops it.
 
 use askama::Template;
+use i18n::Text;
 use ops::{
     Operation as _,
     abuse::{ListSenders, Sender, SenderList},
@@ -23,12 +24,18 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     list: SenderList,
+    incomplete: Option<Text>,
 }
 
 async fn page(request: PageRequest) -> Answer {
     let list = request.call(ListSenders {}).await?;
     let frame = request.frame(t("Spam and abuse")).await;
-    Ok(rendered(&Page { frame, list }))
+    let incomplete = list.node_names.incomplete_note(&list.unreachable_nodes);
+    Ok(rendered(&Page {
+        frame,
+        list,
+        incomplete,
+    }))
 }
 
 fn warning(sender: &Sender) -> Option<String> {

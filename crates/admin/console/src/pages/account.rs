@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
+use i18n::Text;
 use jiff::{SignedDuration, Timestamp};
 use ops::{
     Operation as _, OpsError, Role,
@@ -52,7 +53,7 @@ struct Page {
     roles: Vec<Choice>,
     groups: Vec<String>,
     sessions: Vec<Session>,
-    silent: usize,
+    incomplete: Option<Text>,
     devices: Vec<Device>,
     push: Vec<PushRegistration>,
     password_error: Option<String>,
@@ -274,8 +275,8 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         role,
         groups,
         account,
+        incomplete: found.incomplete_note(),
         sessions: found.sessions,
-        silent: found.silent.len(),
         devices,
         push,
         password_error,

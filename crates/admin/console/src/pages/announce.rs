@@ -54,6 +54,8 @@ struct Reached {
     sessions: u64,
     /// Number of servers that did not answer.
     silent: u64,
+    /// Their names.
+    unreachable: String,
 }
 
 async fn page(request: PageRequest) -> Answer {
@@ -75,7 +77,11 @@ async fn announce(request: PageRequest) -> Answer {
     match request.call(announcement).await {
         Ok(reached) => {
             let (sessions, silent) = (reached.sessions.to_string(), reached.silent.len().to_string());
-            let url = address("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
+            let mut url = address("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
+            if !reached.silent.is_empty() {
+                let ids: Vec<String> = reached.silent.iter().map(|it| it.node.to_string()).collect();
+                url = format!("{url}&nodes={}", ids.join(","));
+            }
             Ok(Redirect::to(&url).into_response())
         }
         Err(error @ OpsError::Denied { .. }) => Err(error.into()),
@@ -106,6 +112,12 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         _ => Vec::new(),
     };
     let number = |name: &str| request.query.raw(name).parse::<u64>().ok();
+    let unreachable: Vec<String> = request
+        .query
+        .raw("nodes")
+        .split(',')
+        .filter_map(|id| Some(super::sessions::name(&nodes, id.parse().ok()?)))
+        .collect();
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(t("Announcement")).await,
@@ -118,6 +130,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         reached: number("reached").map(|sessions| Reached {
             sessions,
             silent: number("silent").unwrap_or(0),
+            unreachable: unreachable.join(", "),
         }),
         error,
     };

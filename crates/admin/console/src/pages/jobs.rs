@@ -1,9 +1,11 @@
 //! `/jobs`: the regular work of the servers, each job with its last result.
 
 use askama::Template;
+use i18n::Text;
 use ops::{
     Operation as _,
-    server::{ClockReport, ConfirmClock, JobInfo, ListJobs, ShowClock},
+    cluster::NodeNames,
+    server::{ClockReport, ConfirmClock, JobInfo, JobRun, ListJobs, ShowClock},
 };
 
 use crate::{
@@ -27,16 +29,27 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     jobs: Vec<JobInfo>,
+    node_names: NodeNames,
+    incomplete: Option<Text>,
     clock: ClockReport,
 }
 
+impl Page {
+    fn node_of(&self, run: &JobRun) -> String {
+        self.node_names.of(run.node)
+    }
+}
+
 async fn page(request: PageRequest) -> Answer {
-    let mut jobs = request.call(ListJobs {}).await?.jobs;
+    let list = request.call(ListJobs {}).await?;
+    let mut jobs = list.jobs;
     jobs.sort_by_key(|job| !job.last.as_ref().is_some_and(|last| last.has_failed));
     let clock = request.call(ShowClock {}).await?;
     Ok(rendered(&Page {
         frame: request.frame(t("Jobs")).await,
         jobs,
+        incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
+        node_names: list.node_names,
         clock,
     }))
 }

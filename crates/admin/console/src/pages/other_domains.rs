@@ -1,6 +1,7 @@
 //! `/s2s`: connections with the servers of other domains, and tests of them.
 
 use askama::Template;
+use i18n::Text;
 use ops::{
     Operation as _, OpsError,
     abuse::ListSenders,
@@ -31,8 +32,7 @@ struct Page {
     rows: Vec<Row>,
     /// Number of connections that are not in `rows`.
     more: u64,
-    /// Whether all servers of the cluster have answered.
-    is_complete: bool,
+    incomplete: Option<Text>,
     has_several_servers: bool,
     /// Domain in the form for a test.
     tested: String,
@@ -88,7 +88,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         frame: request.frame(t("Other domains")).await,
         rows: rows.collect(),
         more,
-        is_complete: found.is_complete,
+        incomplete: found.node_names.incomplete_note(&found.unreachable_nodes),
         has_several_servers: names.len() > 1,
         tested: request.form.get("tested"),
         error: wrong.as_ref().map(translate_message),

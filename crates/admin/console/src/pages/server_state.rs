@@ -52,7 +52,7 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
 /// Message of an error that concerns this server, with its name instead of its number.
 pub(super) fn explain(info: &Node, error: &OpsError) -> String {
     match error {
-        OpsError::NoAnswer { node, why } if *node == info.id => {
+        OpsError::NoAnswer { node, why, .. } if *node == info.id => {
             t2("{0} does not answer: {1}", &info.name, translate_message(why))
         }
         error => translate_message(error),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use antispam::{SenderCounts, SenderKind, Suspicion};
 use protocol::{Jid, jid::registrable_domain};
 
-use crate::{Role, Services, lookup::find_account, operation::prelude::*, server::Finding};
+use crate::{Role, Services, cluster::NodeNames, lookup::find_account, operation::prelude::*, server::Finding};
 
 /// Maximum number of warnings about senders. The list has the others.
 const WARNINGS_MAX: usize = 10;
@@ -23,6 +23,12 @@ pub struct SenderList {
     pub senders: Vec<Sender>,
     /// Whether all nodes have answered.
     pub is_complete: bool,
+    /// IDs of the nodes that did not respond.
+    #[serde(default)]
+    pub unreachable_nodes: Vec<u64>,
+    /// Names for the node IDs in this result.
+    #[serde(default)]
+    pub node_names: NodeNames,
 }
 
 /// Counts of a sender, summed over all nodes.
@@ -78,7 +84,9 @@ impl Operation for ListSenders {
         }
         Ok(SenderList {
             senders,
-            is_complete: counted.is_complete,
+            is_complete: counted.unreachable_nodes.is_empty(),
+            unreachable_nodes: counted.unreachable_nodes,
+            node_names: NodeNames::read(&cx, cx.actor).await,
         })
     }
 }
@@ -95,8 +103,11 @@ impl Command for ListSenders {
             "MOSTLY FROM",
             "STATE",
         ];
-        Printout::table(&list.senders, headings, row)
-            .with_note((!list.is_complete).then_some("the counts are not complete: a server does not answer"))
+        Printout::table(&list.senders, headings, row).with_note(
+            list.node_names
+                .incomplete_note(&list.unreachable_nodes)
+                .map(|note| note.to_string()),
+        )
     }
 }
 

@@ -149,7 +149,7 @@ impl Operation for ClearLockout {
             .forget_failed_logins(parse_address(&self.address)?)
             .await
         {
-            forgotten.map_err(|why| OpsError::NoAnswer { node, why })?;
+            forgotten.map_err(|why| OpsError::no_answer(node, why))?;
         }
         Ok(())
     }

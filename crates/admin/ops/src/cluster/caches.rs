@@ -33,7 +33,7 @@ impl Operation for ListCaches {
             existing_node(cx, node).await?;
             live.caches_of(node)
                 .await
-                .map_err(|why| OpsError::NoAnswer { node, why })?
+                .map_err(|why| OpsError::no_answer(node, why))?
         };
         caches.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(CacheList { caches })
@@ -127,7 +127,7 @@ impl Operation for ListCacheEntries {
             limit: size + 1,
         };
         let page = cx.clustering.live.entries(node, filter).await;
-        let page = page.map_err(|why| OpsError::NoAnswer { node, why })?;
+        let page = page.map_err(|why| OpsError::no_answer(node, why))?;
         let EntriesPage { total, mut entries, .. } = page.ok_or(OpsError::NoCache(self.cache))?;
         let next = cut_page(&mut entries, size).map(|entry| entry.key.clone());
         Ok(EntryPage { entries, total, next })

@@ -1,8 +1,10 @@
 //! Names of servers. A server gets a new node ID at each start, but keeps its name, so links use the name.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use storage::Server;
 
-use super::Node;
+use super::{Node, SUMMARY_TIMEOUT};
 use crate::{cluster::ListNodes, operation::prelude::*};
 
 /// Find a server.
@@ -29,6 +31,48 @@ impl Operation for FindNode {
             (found, _) => found?,
         };
         Ok(Node::of(&found, &cx.clustering.live.here(), &servers))
+    }
+}
+
+/// Node names by node ID. Empty for host administrators, who may not list nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeNames(BTreeMap<String, String>);
+
+impl NodeNames {
+    /// Reads the names that the actor may see. Omits peers while the database is unreachable.
+    #[crate::boxed]
+    pub async fn read(services: &Services, actor: &Actor) -> NodeNames {
+        let mut names = BTreeMap::new();
+        if actor.require(ListNodes::NEEDS).is_err() {
+            return NodeNames(names);
+        }
+
+        if let Some(own) = services.clustering.node() {
+            names.insert(own.to_string(), services.node_name().to_owned());
+        }
+        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, services.storage.cluster().servers()).await;
+        if let Ok(Ok(servers)) = servers {
+            names.extend(servers.into_iter().map(|server| (server.id.to_string(), server.name)));
+        }
+        NodeNames(names)
+    }
+
+    /// Returns the node's name, falling back to its ID.
+    #[must_use]
+    pub fn of(&self, node: u64) -> String {
+        let id = node.to_string();
+        self.0.get(&id).cloned().unwrap_or(id)
+    }
+
+    /// Returns the note for a result that lacks the data of these nodes, if there are any.
+    #[must_use]
+    pub fn incomplete_note(&self, unreachable: &[u64]) -> Option<Text> {
+        if unreachable.is_empty() {
+            return None;
+        }
+        let names: BTreeSet<String> = unreachable.iter().map(|node| self.of(*node)).collect();
+        let nodes = Vec::from_iter(names).join(", ");
+        Some(text!("results are incomplete; unreachable nodes: {nodes}"))
     }
 }
 

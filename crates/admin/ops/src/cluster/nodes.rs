@@ -93,7 +93,7 @@ impl Operation for ReadNodeReport {
         let node = self.node;
         let report = cx.clustering.live.reports(Some(node), true).await.into_iter().next();
         let report = report.map_or_else(|| Err(text!("it is not a member of the cluster")), |(_, report)| report);
-        report.map_err(|why| OpsError::NoAnswer { node, why })
+        report.map_err(|why| OpsError::no_answer(node, why))
     }
 }
 

@@ -4,6 +4,7 @@ use std::{future::ready, pin::Pin, time::Duration};
 
 use crate::{
     abuse::{Block, ListSenders, RemoveFromBlocklist},
+    cluster::NodeNames,
     lookup::prepared,
     operation::prelude::*,
 };
@@ -53,6 +54,12 @@ pub struct RemoteConnectionList {
     pub connections: Vec<RemoteConnection>,
     /// Whether all nodes have answered.
     pub is_complete: bool,
+    /// IDs of the nodes that did not respond.
+    #[serde(default)]
+    pub unreachable_nodes: Vec<u64>,
+    /// Names for the node IDs in this result.
+    #[serde(default)]
+    pub node_names: NodeNames,
 }
 
 /// A connection with the server of another domain. Each one carries stanzas in one direction.
@@ -122,6 +129,7 @@ impl Operation for ListConnections {
         for connection in &mut list.connections {
             (connection.stanzas_to_strangers, connection.limits_hit) = senders.of_domain(&connection.remote);
         }
+        list.node_names = NodeNames::read(&cx, cx.actor).await;
         Ok(list)
     }
 }
@@ -136,13 +144,20 @@ impl Command for ListConnections {
             "SINCE",
             "TO STRANGERS",
             "LIMITS HIT",
+            "NODE",
         ];
-        Printout::table(&list.connections, headings, row)
-            .with_note((!list.is_complete).then_some("the list is not complete: a server does not answer"))
+        Printout::table(&list.connections, headings, |connection| {
+            row(connection, &list.node_names)
+        })
+        .with_note(
+            list.node_names
+                .incomplete_note(&list.unreachable_nodes)
+                .map(|note| note.to_string()),
+        )
     }
 }
 
-fn row(connection: &RemoteConnection) -> [String; 7] {
+fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
     let state = match (connection.state, connection.proof) {
         (ConnectionState::Open, Some(DomainProof::Certificate)) => "open, proved by certificate".to_owned(),
         (ConnectionState::Open, _) => "open, proved by DNS".to_owned(),
@@ -159,6 +174,7 @@ fn row(connection: &RemoteConnection) -> [String; 7] {
         connection.since.map_or_else(String::new, time_text),
         or_dash(connection.is_incoming.then_some(connection.stanzas_to_strangers)),
         or_dash(connection.is_incoming.then_some(connection.limits_hit)),
+        names.of(connection.node),
     ]
 }
 

@@ -24,7 +24,7 @@ pub use fields::{time, timestamp};
 pub use page::{PAGE_MAX, Page, cut_page};
 pub use route::{Body, Method, Route, Success};
 
-use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
+use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry, cluster::NodeNames};
 
 /// The names that a file with operations needs.
 pub mod prelude {
@@ -189,10 +189,14 @@ impl<'a> Call<'a> {
                 Ok(()) => Box::pin(request.run(self)),
                 Err(denied) => Box::pin(std::future::ready(Err(denied))),
             };
-            match entry {
+            let mut result = match entry {
                 Some(entry) => services.audit.record(actor, O::NAME, entry, work, O::outcome).await,
                 None => work.await,
+            };
+            if let Err(OpsError::NoAnswer { node, name, .. }) = &mut result {
+                *name = NodeNames::read(services, actor).await.of(*node);
             }
+            result
         })
     }
 }

@@ -208,7 +208,7 @@ pub struct Properties {
     storage: Storage,
     catalogue: Arc<Catalogue>,
     pins: Arc<ArcSwap<Pins>>,
-    node: String,
+    pub(crate) node: String,
     sealing: Sealing,
     /// Errors that were already logged, so that each is logged once.
     logged_errors: Arc<Mutex<HashSet<String>>>,

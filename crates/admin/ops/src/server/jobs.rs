@@ -5,7 +5,9 @@ use std::sync::Arc;
 use base::jobs::{Job, Report};
 
 use crate::{
-    Services, accounts, audit, invitations,
+    Services, accounts, audit,
+    cluster::NodeNames,
+    invitations,
     operation::{micros, prelude::*},
 };
 
@@ -18,6 +20,12 @@ pub struct ListJobs {}
 pub struct JobList {
     /// The jobs.
     pub jobs: Vec<JobInfo>,
+    /// IDs of the nodes that did not respond.
+    #[serde(default)]
+    pub unreachable_nodes: Vec<u64>,
+    /// Names for the node IDs in this result.
+    #[serde(default)]
+    pub node_names: NodeNames,
 }
 
 /// A job.
@@ -62,8 +70,13 @@ impl Operation for ListJobs {
     async fn run(self, cx: Call<'_>) -> Result<JobList, OpsError> {
         cx.clustering.require_running()?;
         let mut jobs: Vec<JobInfo> = Vec::new();
+        let mut unreachable_nodes = Vec::new();
         for (node, found) in cx.clustering.live.jobs().await {
-            for mut job in found.into_iter().flatten() {
+            let Ok(found) = found else {
+                unreachable_nodes.push(node);
+                continue;
+            };
+            for mut job in found {
                 job.last.iter_mut().for_each(|last| last.node = node);
                 match jobs.iter_mut().find(|known| known.name == job.name) {
                     Some(known) if known.rank() < job.rank() => *known = job,
@@ -72,7 +85,11 @@ impl Operation for ListJobs {
                 }
             }
         }
-        Ok(JobList { jobs })
+        Ok(JobList {
+            jobs,
+            unreachable_nodes,
+            node_names: NodeNames::read(&cx, cx.actor).await,
+        })
     }
 }
 
@@ -80,7 +97,7 @@ impl Command for ListJobs {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, list: &JobList) -> Printout {
-        Printout::table(&list.jobs, ["JOB", "LAST RUN", "RESULT"], |job| {
+        Printout::table(&list.jobs, ["JOB", "LAST RUN", "NODE", "RESULT"], |job| {
             let result = job.last.as_ref().map(|last| match last.has_failed {
                 true => format!("FAILED: {}", last.result),
                 false => last.result.to_string(),
@@ -88,9 +105,15 @@ impl Command for ListJobs {
             [
                 job.name.to_string(),
                 or_dash(job.last.as_ref().map(|last| time_text(last.at))),
+                or_dash(job.last.as_ref().map(|last| list.node_names.of(last.node))),
                 or_dash(result),
             ]
         })
+        .with_note(
+            list.node_names
+                .incomplete_note(&list.unreachable_nodes)
+                .map(|note| note.to_string()),
+        )
     }
 }
 

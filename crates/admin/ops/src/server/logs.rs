@@ -28,7 +28,7 @@ impl Operation for ReadLog {
     async fn run(self, cx: Call<'_>) -> Result<LogPage, OpsError> {
         let Self { node, filter } = self;
         let page = cx.clustering.live.log(node, filter).await;
-        page.map_err(|why| OpsError::NoAnswer { node, why })
+        page.map_err(|why| OpsError::no_answer(node, why))
     }
 }
 
@@ -87,6 +87,6 @@ impl Operation for SetLogLevel {
             secs: minutes.saturating_mul(60),
         };
         let done = cx.clustering.live.switch_level(node, change).await;
-        done.map_err(|why| OpsError::NoAnswer { node, why })
+        done.map_err(|why| OpsError::no_answer(node, why))
     }
 }

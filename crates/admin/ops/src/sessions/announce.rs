@@ -7,7 +7,7 @@ use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::{Delivery, Router, Session};
 
 use super::Silent;
-use crate::operation::prelude::*;
+use crate::{cluster::NodeNames, operation::prelude::*};
 
 /// Upper limit for the text in characters.
 pub const ANNOUNCEMENT_CHARS_MAX: usize = 8_000;
@@ -51,6 +51,9 @@ pub struct Announced {
     pub sessions: u64,
     /// Servers that did not answer. Their sessions are not counted.
     pub silent: Vec<Silent>,
+    /// Names for the node IDs in this result.
+    #[serde(default)]
+    pub node_names: NodeNames,
 }
 
 impl Operation for Announce {
@@ -76,6 +79,9 @@ impl Operation for Announce {
                 Err(reason) => reached.silent.push(Silent { node, reason }),
             }
         }
+        if !reached.silent.is_empty() {
+            reached.node_names = NodeNames::read(&cx, cx.actor).await;
+        }
         Ok(reached)
     }
 
@@ -89,10 +95,13 @@ impl Command for Announce {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, reached: &Announced) -> Printout {
-        let silent = reached
-            .silent
-            .iter()
-            .map(|server| format!("node {} does not answer: {}", server.node, server.reason));
+        let silent = reached.silent.iter().map(|server| {
+            format!(
+                "node {} does not answer: {}",
+                reached.node_names.of(server.node),
+                server.reason
+            )
+        });
         std::iter::once(format!("sessions reached: {}", reached.sessions))
             .chain(silent)
             .collect()

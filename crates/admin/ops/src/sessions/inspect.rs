@@ -166,7 +166,7 @@ async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Re
         match reply {
             Ok(Some(inspected)) => return Ok(inspected),
             Ok(None) => {}
-            Err(why) => no_answer = Some(OpsError::NoAnswer { node, why }),
+            Err(why) => no_answer = Some(OpsError::no_answer(node, why)),
         }
     }
     // The session may be on a node that did not answer.

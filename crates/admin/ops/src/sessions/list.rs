@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use protocol::Jid;
 
 use super::{SessionControl, SessionInfo};
-use crate::{PAGE_MAX, Role, operation::prelude::*};
+use crate::{PAGE_MAX, Role, cluster::NodeNames, operation::prelude::*};
 
-/// List the sessions of this server. The REST API lists those of the whole cluster.
+/// List sessions. By default, the command covers the local node and the REST API the whole cluster.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSessions {
     /// Only sessions of this host.
@@ -15,7 +15,7 @@ pub struct ListSessions {
     pub host: Option<String>,
     /// Only sessions on the server that handles this request.
     #[serde(default)]
-    #[arg(skip = true)]
+    #[arg(long = "all", action = clap::ArgAction::SetFalse, help = "List the sessions of all nodes")]
     pub here: bool,
     /// Only sessions with this text in their JID or IP address, in any case.
     #[serde(default)]
@@ -38,6 +38,11 @@ pub struct SessionPage {
     pub next: Option<String>,
     /// Servers that did not answer. Their sessions are missing here.
     pub silent: Vec<Silent>,
+    /// ID of the only node that was queried, if the cluster has others.
+    pub only_node: Option<u64>,
+    /// Names for the node IDs in this result.
+    #[serde(default)]
+    pub node_names: NodeNames,
 }
 
 /// A session.
@@ -78,15 +83,20 @@ impl Operation for ListSessions {
             after: self.page.after,
             ..SessionFilter::default()
         };
-        if !self.here {
-            return cx.call(FilterSessions { node: None, filter }).await;
-        }
-        // This does not need the cluster.
-        let sessions = answer(&*cx.sessions, &filter.request(cx.actor));
-        Ok(SessionPage::of(
-            &filter,
-            vec![(cx.clustering.node().unwrap_or_default(), Ok(sessions))],
-        ))
+        let mut page = if self.here {
+            // This does not need the cluster.
+            let sessions = answer(&*cx.sessions, &filter.request(cx.actor));
+            let local = cx.clustering.live.here();
+            let node = local.node.unwrap_or_default();
+            SessionPage {
+                only_node: (local.members.len() > 1).then_some(node),
+                ..SessionPage::of(&filter, vec![(node, Ok(sessions))])
+            }
+        } else {
+            cx.call(FilterSessions { node: None, filter }).await?
+        };
+        page.node_names = NodeNames::read(&cx, cx.actor).await;
+        Ok(page)
     }
 }
 
@@ -94,8 +104,23 @@ impl Command for ListSessions {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, page: &SessionPage) -> Printout {
-        let headings = ["SESSION", "ADDRESS", "ENCRYPTED", "MECHANISM", "PRIORITY", "SINCE"];
-        Printout::table(&page.sessions, headings, |Session { info, .. }| {
+        let headings = [
+            "SESSION",
+            "ADDRESS",
+            "ENCRYPTED",
+            "MECHANISM",
+            "PRIORITY",
+            "SINCE",
+            "NODE",
+        ];
+        let note = match page.only_node {
+            Some(node) => Some(format!(
+                "showing only sessions on node {}; use --all for the whole cluster",
+                page.node_names.of(node)
+            )),
+            None => page.incomplete_note().map(|note| note.to_string()),
+        };
+        Printout::table(&page.sessions, headings, |Session { node, info }| {
             [
                 info.jid.clone(),
                 info.address.clone(),
@@ -103,8 +128,10 @@ impl Command for ListSessions {
                 info.mechanism.clone(),
                 or_dash(info.priority),
                 time_text(info.bound_at),
+                page.node_names.of(*node),
             ]
         })
+        .with_note(note)
     }
 }
 
@@ -129,7 +156,11 @@ impl Operation for FilterSessions {
             .live
             .sessions(self.node, self.filter.request(cx.actor))
             .await;
-        Ok(SessionPage::of(&self.filter, replies))
+        let mut page = SessionPage::of(&self.filter, replies);
+        if !page.silent.is_empty() {
+            page.node_names = NodeNames::read(&cx, cx.actor).await;
+        }
+        Ok(page)
     }
 }
 
@@ -156,7 +187,7 @@ impl Operation for ShowSession {
         };
         let mut page = cx.call(FilterSessions { node: None, filter }).await?;
         page.sessions.pop().ok_or_else(|| match page.silent.into_iter().next() {
-            Some(Silent { node, reason: why }) => OpsError::NoAnswer { node, why },
+            Some(Silent { node, reason: why }) => OpsError::no_answer(node, why),
             None => OpsError::NoSession(full),
         })
     }
@@ -309,6 +340,13 @@ pub fn answer(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList 
 }
 
 impl SessionPage {
+    /// Names the unreachable nodes, if there are any.
+    #[must_use]
+    pub fn incomplete_note(&self) -> Option<Text> {
+        let nodes: Vec<u64> = self.silent.iter().map(|silent| silent.node).collect();
+        self.node_names.incomplete_note(&nodes)
+    }
+
     /// Merges the replies of nodes to [`SessionFilter::request`].
     fn of(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
         let mut page = Self::default();
@@ -408,4 +446,22 @@ fn domain_of(jid: &str) -> Option<String> {
 pub(super) fn full_jid(jid: &str) -> Result<Jid, OpsError> {
     let full = jid.parse::<Jid>().ok().filter(|jid| jid.resource().is_some());
     full.ok_or_else(|| OpsError::NoSessionAddress(jid.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_one_node_says_that_it_is_partial() {
+        let page = SessionPage {
+            only_node: Some(2),
+            ..SessionPage::default()
+        };
+        let note = ListSessions::default().print(&page).note;
+        assert_eq!(
+            note.as_deref(),
+            Some("showing only sessions on node 2; use --all for the whole cluster")
+        );
+    }
 }

@@ -10,13 +10,13 @@ use testkit_ops::definition;
 use base::settings::{Kind, Value};
 use i18n::{Text, text};
 use ops::{
-    OpsError, Services,
+    Command as _, OpsError, Services,
     cluster::{
         AfterDrain, CLUSTER_ENABLED, ClusterMember, DrainNode, FindNode, ListCaches, ListNodes, LocalClusterState,
         NoCluster, Node, NodeState, RestartNode, ShowCluster, SwitchCluster,
     },
     properties::{Pinned, Pins, SetProperty, ValueScope},
-    sessions::{FilterSessions, SessionFilter, SessionPage, Silent},
+    sessions::{FilterSessions, ListSessions, SessionFilter, SessionPage, Silent},
 };
 use storage::{Audit, NewServer, NodeStatus, Options, Scope, ServerState, Storage};
 use testkit::databases::{self, TestDatabase};
@@ -542,7 +542,7 @@ async fn error_for_caches_names_the_node_that_does_not_answer() {
     let silent = fixture.call(&local(), ListCaches { node: 3 }).await.unwrap_err();
     assert_eq!(
         silent.to_string(),
-        "server 3 does not answer: it did not answer in time"
+        "server three does not answer: it did not answer in time"
     );
 }
 
@@ -632,4 +632,18 @@ async fn cluster_summary_names_the_senior_node() {
     assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("n7"));
     fixture.set_states([here(99)]);
     assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("number 99"));
+}
+
+#[tokio::test]
+async fn session_list_names_unreachable_nodes_except_to_host_administrators() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    for name in ["chat1", "chat2", "chat3"] {
+        fixture.register(name, name, NodeStatus::Member).await;
+    }
+
+    for (actor, node) in [(local(), "chat3"), (permissions::of_one(), "3")] {
+        let page = fixture.call(&actor, ListSessions::default()).await.unwrap();
+        let note = ListSessions::default().print(&page).note.unwrap();
+        assert_eq!(note, format!("results are incomplete; unreachable nodes: {node}"));
+    }
 }

@@ -226,7 +226,7 @@ async fn cache_entries_are_listed_in_pages() {
             local(),
             2,
             "rooms",
-            "server 2 does not answer: it did not answer in time",
+            "server two does not answer: it did not answer in time",
         ),
         (of_one(), 1, "rooms", "chief@one.example may not do this on the server"),
     ] {

@@ -37,6 +37,11 @@ impl Context {
         self.router.forwarder.call_others(request, timeout)
     }
 
+    /// Sends a request to all peers. Returns their responses, and the IDs of the peers that gave none.
+    pub fn gather<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<(Vec<R::Response>, Vec<u64>)> {
+        self.router.forwarder.gather(request, timeout)
+    }
+
     /// Registers the handler of a request. It gets a context and the calling node.
     ///
     /// # Panics
@@ -109,6 +114,23 @@ impl Forwarder {
         Box::pin(async move {
             let responses = calling.await.into_iter();
             responses.map(|(_, response)| response.ok()).collect::<Vec<_>>()
+        })
+    }
+
+    /// Sends a request to all peers. Returns their responses, and the IDs of the peers that gave none.
+    pub fn gather<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<(Vec<R::Response>, Vec<u64>)> {
+        let peers = self.cluster_state.peers();
+        let calling = peers.call(peers.nodes(), request, timeout);
+        Box::pin(async move {
+            let mut responses = Vec::new();
+            let mut unreachable = Vec::new();
+            for (node, response) in calling.await {
+                match response {
+                    Ok(response) => responses.push(response),
+                    Err(_) => unreachable.push(node),
+                }
+            }
+            (responses, unreachable)
         })
     }
 }

@@ -28,7 +28,7 @@ fn without_certificates() -> Settings {
 /// Proofs of the streams of a server, in both directions.
 async fn proofs(server: &TestServer) -> Vec<(Direction, Option<Proof>)> {
     let found = server.server.connections().await;
-    assert!(found.is_complete);
+    assert!(found.unreachable_nodes.is_empty());
     let connections = found.connections.into_iter();
     connections.map(|it| (it.direction, it.proof)).collect()
 }

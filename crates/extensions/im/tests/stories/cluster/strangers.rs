@@ -34,7 +34,8 @@ async fn counts_are_summed_over_all_nodes() {
     }
     let list = Antispam::of(&cluster.harness(2).router).senders.list().await;
     let counts = &list.senders[0];
-    assert_eq!((list.is_complete, counts.messages, counts.strangers()), (true, 3, 1));
+    assert!(list.unreachable_nodes.is_empty());
+    assert_eq!((counts.messages, counts.strangers()), (3, 1));
     assert_eq!(counts.suspicion(), Some(Suspicion::Excesses));
     assert_eq!(counts.main_address(), Some("a@spam.example"));
 }
