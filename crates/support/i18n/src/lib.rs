@@ -8,9 +8,11 @@
 //! | messages, and their form between servers | here |
 //! | fixed texts in constants | `constant` |
 //! | how `text!` stores a value | `convert` |
+//! | messages in JSON, with their templates | `tree` |
 
 mod constant;
 pub mod convert;
+mod tree;
 
 use std::{
     borrow::Cow,
@@ -21,6 +23,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use constant::StaticText;
 pub use macros::text;
+pub use tree::TextTree;
 
 /// A message. Create it with [`text!`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -69,6 +72,14 @@ impl Text {
         Self::new("{text}").with("text", Value::Plain(text.to_string()))
     }
 
+    /// Appends the name of the node that the message concerns.
+    #[must_use]
+    pub fn on_node(self, node: &str) -> Self {
+        Self::from(StaticText("{message} (node {node})"))
+            .with("message", Value::Text(self))
+            .with("node", Value::Plain(node.to_owned()))
+    }
+
     /// Message in another language. `find` returns the translation of a template. A template without one stays English.
     #[must_use]
     pub fn translate(&self, find: Find<'_>) -> String {
@@ -101,6 +112,8 @@ impl Display for Text {
         self.write(f, &|_| None)
     }
 }
+
+impl std::error::Error for Text {}
 
 impl Translatable for Text {
     fn text(&self) -> Text {

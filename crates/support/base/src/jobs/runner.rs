@@ -114,7 +114,7 @@ impl Runner {
         let result = match outcome {
             Ok(done) if done.is_skipped && !has_failed => return,
             Ok(done) => Ok(done.summary),
-            Err(error) => Err(Text::untranslated(error.to_string())),
+            Err(error) => Err(error.downcast::<Text>().map_or_else(Text::untranslated, |text| *text)),
         };
         let is_new = last.as_ref().is_none_or(|last| last.result != result);
         match &result {
@@ -237,5 +237,13 @@ mod tests {
             fixture.tasks.wait().await;
             assert_eq!(fixture.ends.lock().len(), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_stays_translatable() {
+        let why = Text::new("no space");
+        let fixture = Fixture::start(vec![Err(why.clone().into())], |job| job);
+        fixture.runs_within(MINUTE).await;
+        assert_eq!(fixture.result(), Some(Err(why)));
     }
 }
