@@ -145,5 +145,19 @@ async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
 
     let jobs = fleet.run(1, &["job", "list"])?;
     ensure!(jobs.contains(" n1 ") || jobs.contains(" n2 "), "{jobs}");
+
+    // The admin listener accepts no uploads.
+    let admin = fleet.server(2)?.addresses().admin.context("n2 has an admin listener")?;
+    fleet.run(2, &["property", "set", "http.public_url", &format!("http://{admin}")])?;
+    block_in_place(|| {
+        until(|| {
+            fleet
+                .run(2, &["self-test"])
+                .err()
+                .map(drop)
+                .context("the self-test still passes")
+        })
+    })?;
+    warned_everywhere(&fleet, "self-test on n2", "PUT")?;
     fleet.finish()
 }

@@ -105,22 +105,25 @@ impl HealthMonitor {
     /// Returns the latest warnings of the whole cluster.
     pub fn warnings(&self) -> HealthWarnings {
         let own = self.own_findings().into_iter();
+        let mut findings: Vec<_> = own.map(|it| (self.server.to_string(), it)).collect();
         let results = self.results.lock();
-        let own = own.chain(results.senders.clone());
-        let own = own.chain(
-            results
-                .incomplete_sources
-                .iter()
-                .chain(&results.integrations)
-                .cloned()
-                .map(Into::into),
-        );
-        let own = own.chain(results.self_test.iter().flat_map(SelfTest::findings));
-        let own = own.map(|it| (self.server.to_string(), it));
+        findings.extend(results.others.iter().cloned());
+
+        let mut cluster_wide = results.senders.clone();
+        let stored = results.incomplete_sources.iter().chain(&results.integrations);
+        cluster_wide.extend(stored.cloned().map(ops::server::Finding::from));
+        for host in results.self_test.iter().flat_map(|test| &test.hosts) {
+            match &host.node {
+                Some(node) => findings.extend(host.findings().map(|it| (node.clone(), it))),
+                None => cluster_wide.extend(host.findings()),
+            }
+        }
+
         HealthWarnings {
             looked_at: results.looked_at,
             is_checking: results.is_checking,
-            findings: own.chain(results.others.iter().cloned()).collect(),
+            findings,
+            cluster_wide,
         }
     }
 
@@ -427,4 +430,20 @@ async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
         crate::certificate_order(message, severity == Severity::Bad)
     });
     said.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn findings_from_the_database_are_not_blamed_on_the_local_node() {
+        let monitor = HealthMonitor::new("chat1");
+        let finding = crate::sources::warning(text!("sync failed"), false);
+        monitor.results.lock().incomplete_sources = vec![finding];
+
+        let warnings = monitor.warnings();
+        assert!(warnings.findings.is_empty());
+        assert_eq!(warnings.cluster_wide.len(), 1);
+    }
 }

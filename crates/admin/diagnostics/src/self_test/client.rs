@@ -1,7 +1,7 @@
 //! A small XMPP client. Its peer may be anybody until the certificate is compared.
 
 use auth::{Authenticator, SELF_TEST_MECHANISM};
-use i18n::{Text, text};
+use i18n::{Text, Translatable, text};
 use protocol::{
     Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, StreamCondition, StreamError, ns,
     sasl::payload,
@@ -29,22 +29,34 @@ pub(super) struct Client {
 }
 
 /// Reason why the client did not get what it has asked for.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub(super) enum ClientError {
-    #[error("{}", explained(.0.condition.as_str(), .0.text.as_deref()))]
     Stream(StreamError),
-    #[error("{}", explained(.0.condition.as_str(), .0.text.as_deref()))]
     Stanza(StanzaError),
     /// The condition of a SASL failure.
-    #[error("{0}")]
     Sasl(String),
-    #[error("{0}")]
     Network(String),
-    #[error("unexpected answer")]
+    NoStartTls,
+    Closed,
     Unexpected,
-    #[error("this server lacks the key for secrets")]
     NoKey,
 }
+
+impl Translatable for ClientError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Stream(error) => Text::untranslated(explained(error.condition.as_str(), error.text.as_deref())),
+            Self::Stanza(error) => Text::untranslated(explained(error.condition.as_str(), error.text.as_deref())),
+            Self::Sasl(why) | Self::Network(why) => Text::untranslated(why),
+            Self::NoStartTls => text!("STARTTLS is not offered"),
+            Self::Closed => text!("the stream was closed"),
+            Self::Unexpected => text!("unexpected response"),
+            Self::NoKey => text!("the node that ran the test lacks the encryption key"),
+        }
+    }
+}
+
+i18n::impl_display!(ClientError);
 
 impl SelfTester {
     /// Connects to a service, up to the end of the TLS handshake.
@@ -145,7 +157,7 @@ impl Client {
     /// Returns the socket, on which the TLS handshake must follow.
     async fn starttls(mut self) -> Result<Io, ClientError> {
         if self.open().await?.find("starttls", ns::TLS).is_none() {
-            return Err(ClientError::Network("STARTTLS is not offered".to_owned()));
+            return Err(ClientError::NoStartTls);
         }
         self.connection.write_element(&Element::new("starttls", ns::TLS));
         self.expect("proceed").await?;
@@ -223,7 +235,7 @@ impl Client {
             Ok(Frame::Element(error)) if error.is("error", ns::STREAM) => {
                 Err(ClientError::Stream(StreamError::parse(&error)))
             }
-            Ok(Frame::Close) => Err(ClientError::Network("the stream was closed".to_owned())),
+            Ok(Frame::Close) => Err(ClientError::Closed),
             Ok(frame) => Ok(frame),
             Err(ConnectionError::Lost(error)) => Err(ClientError::Network(error.to_string())),
             Err(ConnectionError::Stream(_)) => Err(ClientError::Unexpected),
@@ -246,4 +258,16 @@ fn explained(condition: &str, text: Option<&str>) -> String {
         || condition.to_owned(),
         |text| format!("{condition} ({})", excerpt(text)),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_errors_are_translated_inside_a_message() {
+        let message = text!("{error}", error = ClientError::NoKey);
+        let translated = message.translate(&|template| template.contains("key").then(|| "kein Schlüssel".into()));
+        assert_eq!(translated, "kein Schlüssel");
+    }
 }

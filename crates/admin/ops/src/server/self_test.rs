@@ -48,7 +48,7 @@ pub struct SelfTest {
     pub tested_at: Option<Timestamp>,
     /// Failed if a step has failed. Otherwise passed, or skipped if no login could be tried.
     pub outcome: TestOutcome,
-    /// The message of the first step that has failed.
+    /// The message of the first step that has failed, with the node that ran it.
     #[schema(value_type = Option<String>)]
     pub failure: Option<Text>,
     /// The enabled hosts that were tested.
@@ -60,6 +60,8 @@ pub struct SelfTest {
 pub struct HostTest {
     /// Domain of the host.
     pub host: String,
+    /// Name of the node that ran the test. None if version 0.1.0 stored the result.
+    pub node: Option<String>,
     /// End of the test.
     pub tested_at: Timestamp,
     /// The steps, in their order. There is one for each way to connect, and for each relay.
@@ -184,16 +186,16 @@ impl Services {
 impl SelfTest {
     fn of(hosts: Vec<HostTest>) -> Self {
         let steps = || hosts.iter().flat_map(|host| &host.steps);
-        let failed = steps().find(|step| step.has_failed());
+        let failure = hosts.iter().find_map(HostTest::failure);
         let has_logged_in = steps().any(|it| it.step == StepKind::Login && it.outcome == TestOutcome::Passed);
         Self {
             tested_at: hosts.iter().map(|host| host.tested_at).max(),
-            outcome: match failed {
+            outcome: match failure {
                 Some(_) => TestOutcome::Failed,
                 None if has_logged_in => TestOutcome::Passed,
                 None => TestOutcome::Skipped,
             },
-            failure: failed.map(|step| step.message.clone()),
+            failure,
             hosts,
         }
     }
@@ -205,21 +207,15 @@ impl SelfTest {
         steps.any(|step| step.has_failed() && step.is_serious)
     }
 
-    /// A warning for each step that has failed.
-    pub fn findings(&self) -> impl Iterator<Item = Finding> {
-        let steps = self.hosts.iter().flat_map(|host| &host.steps);
-        steps.filter(|step| step.has_failed()).map(|step| Finding {
-            severity: step.severity(),
-            subject: text!("self-test"),
-            message: step.message.clone(),
-            advice: step.advice.clone(),
-        })
-    }
-
     fn printout(&self) -> Printout {
         let mut lines = Vec::new();
         for host in &self.hosts {
-            lines.push(format!("{}, tested at {}", host.host, time_text(host.tested_at)));
+            let node = host
+                .node
+                .as_ref()
+                .map(|node| format!(" on node {node}"))
+                .unwrap_or_default();
+            lines.push(format!("{}, tested at {}{node}", host.host, time_text(host.tested_at)));
             for step in &host.steps {
                 let (outcome, duration) = match step.outcome {
                     TestOutcome::Passed => ("passed", format!("{} ms", step.millis)),
@@ -243,9 +239,30 @@ impl SelfTest {
 }
 
 impl HostTest {
+    /// A warning for each failed step.
+    pub fn findings(&self) -> impl Iterator<Item = Finding> {
+        self.steps.iter().filter(|step| step.has_failed()).map(|step| Finding {
+            severity: step.severity(),
+            subject: text!("self-test"),
+            message: step.message.clone(),
+            advice: step.advice.clone(),
+        })
+    }
+
+    fn failure(&self) -> Option<Text> {
+        let message = self.findings().next()?.message;
+        Some(match &self.node {
+            Some(node) => message.on_node(node),
+            None => message,
+        })
+    }
+
     fn read(stored: StoredSelfTest) -> Option<Self> {
+        // COMPAT(Hearth, 0.1.0): it stores only the steps, and ignores the node name that follows them.
+        let (steps, rest) = postcard::take_from_bytes(&stored.steps).ok()?;
         Some(Self {
-            steps: postcard::from_bytes(&stored.steps).ok()?,
+            steps,
+            node: postcard::from_bytes(rest).ok(),
             host: stored.domain,
             tested_at: stored.tested_at,
         })
@@ -357,7 +374,7 @@ async fn test_host(
         step.is_serious |=
             earlier.peek().is_some() && earlier.all(|it| it.outcome == TestOutcome::Passed || it.is_serious);
     }
-    let encoded = postcard::to_allocvec(&steps).expect("numbers and texts can always be serialized");
+    let encoded = postcard::to_allocvec(&(steps, cx.node_name())).expect("numbers and texts can always be serialized");
     match cx.storage.self_tests().put(host.id, &encoded).await {
         // The host was deleted meanwhile.
         Ok(()) | Err(StorageError::Conflict(_)) => Ok(()),

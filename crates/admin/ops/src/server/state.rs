@@ -185,6 +185,8 @@ pub struct HealthWarnings {
     /// All results, good and bad, each with the name of the server that has found it. In a cluster, the problems of the
     /// other members are among them.
     pub findings: Vec<(String, Finding)>,
+    /// Findings that belong to no particular node.
+    pub cluster_wide: Vec<Finding>,
 }
 
 impl ThisServer {

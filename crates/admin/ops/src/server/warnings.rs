@@ -35,7 +35,7 @@ pub struct Warning {
     pub id: String,
     /// Whether the actor has dismissed it.
     pub is_dismissed: bool,
-    /// Names of the servers that it is about, sorted.
+    /// Names of the servers that it is about, sorted. Empty for a cluster-wide warning.
     pub servers: Vec<String>,
     cause: Cause,
     /// Outside of a cluster, a finding needs no name of a server.
@@ -317,6 +317,11 @@ impl WarningList {
                 servers.insert(place, server);
             }
         }
+        for cause in health.cluster_wide.into_iter().map(Cause::Finding) {
+            if warnings.iter().all(|warning| warning.cause != cause) {
+                warnings.push(Warning::of(cause, dismissed));
+            }
+        }
         warnings.sort_by_key(|warning| !warning.is_serious());
         Self {
             checked_at: health.looked_at,
@@ -370,16 +375,11 @@ impl Warning {
         }
     }
 
-    /// Whether it names a sender that floods. Such a warning is about the whole cluster.
-    fn is_about_sender(&self) -> bool {
-        self.topic() == "abuse"
-    }
-
     /// Describes the warning; `time` formats times. In a cluster, the subject names the servers.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
         let mut finding = self.describe_cause(time);
-        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.is_about_sender() {
+        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.servers.is_empty() {
             let (subject, servers) = (finding.subject, self.servers.join(", "));
             finding.subject = text!("{subject} on {servers}");
         }

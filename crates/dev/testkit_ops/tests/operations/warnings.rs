@@ -72,6 +72,7 @@ impl FakeServer {
             looked_at: Some(ops::time(1)),
             is_checking: false,
             findings: findings.iter().map(|it| ("chat1".to_owned(), finding(it))).collect(),
+            cluster_wide: Vec::new(),
         };
     }
 }

@@ -212,6 +212,11 @@ impl Sources {
         }
         for warning in &list.warnings {
             let severity = if warning.is_serious() { "error" } else { "warning" };
+            if warning.servers.is_empty() {
+                *counts
+                    .entry((&*self.health.server, warning.topic(), severity))
+                    .or_default() += 1;
+            }
             for server in &warning.servers {
                 *counts.entry((server.as_str(), warning.topic(), severity)).or_default() += 1;
             }
