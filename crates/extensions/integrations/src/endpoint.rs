@@ -8,6 +8,7 @@ use hyper::{
     Request,
     header::{CONTENT_TYPE, USER_AGENT},
 };
+use i18n::{Text, text};
 use jiff::Timestamp;
 use storage::IntegrationKind;
 use transport::http_client::Client;
@@ -16,7 +17,7 @@ use transport::http_client::Client;
 pub(crate) struct Endpoint {
     pub(crate) url: String,
     /// The key, or the reason why this server cannot send requests.
-    pub(crate) key: Result<hmac::Key, String>,
+    pub(crate) key: Result<hmac::Key, Text>,
     pub(crate) client: Client,
 }
 
@@ -35,7 +36,8 @@ pub fn sealing_context(kind: IntegrationKind, name: &str) -> String {
 
 impl Endpoint {
     /// Builds a request. `id` is the same in each attempt to send this body.
-    pub(crate) fn request(&self, id: &str, body: String) -> Result<Request<String>, String> {
+    pub(crate) fn request(&self, id: &str, body: String) -> Result<Request<String>, Text> {
+        let key = self.key.as_ref().map_err(Text::clone)?;
         // The receiver compares it with its own clock.
         let time = Timestamp::now().as_second();
         let request = Request::post(&self.url)
@@ -43,8 +45,8 @@ impl Endpoint {
             .header(USER_AGENT, "Hearth")
             .header("webhook-id", id)
             .header("webhook-timestamp", time)
-            .header("webhook-signature", signature(self.key.as_ref()?, id, time, &body));
-        request.body(body).map_err(|error| error.to_string())
+            .header("webhook-signature", signature(key, id, time, &body));
+        request.body(body).map_err(Text::untranslated)
     }
 }
 
@@ -56,10 +58,10 @@ fn signature(key: &hmac::Key, id: &str, time: i64, body: &str) -> String {
 }
 
 /// The failure for a status that is no success.
-pub(crate) fn wrong_status(status: hyper::StatusCode) -> String {
+pub(crate) fn wrong_status(status: hyper::StatusCode) -> Text {
     match status.is_redirection() {
-        true => format!("the answer has the status {status}, and redirects are not followed"),
-        false => format!("the answer has the status {status}"),
+        true => text!("HTTP status {status}; redirects are not followed"),
+        false => text!("HTTP status {status}"),
     }
 }
 

@@ -6,6 +6,7 @@ use auth::Refusal;
 use base::limits::{Bound, Budget, Full, Limit, Unit};
 use clap::ValueEnum;
 use hyper::StatusCode;
+use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use protocol::stream::is_character;
 use serde::{Deserialize, Serialize};
@@ -149,7 +150,7 @@ impl Hook {
             };
             self.fetch(question).await
         });
-        let too_late = || format!("there was no answer within {} ms", self.timeout.as_millis());
+        let too_late = || text!("no response within {millis} ms", millis = self.timeout.as_millis());
         match answer.await.unwrap_or_else(|_| Err(too_late())) {
             Ok(answer) if answer.decision == Decision::Allow => Ok(answer.body),
             Ok(answer) => Err(refusal(&answer.text.unwrap_or_default())),
@@ -157,21 +158,21 @@ impl Hook {
         }
     }
 
-    async fn fetch(&self, question: &HookQuestion) -> Result<HookAnswer, String> {
-        let body = serde_json::to_string(question).map_err(|error| error.to_string())?;
+    async fn fetch(&self, question: &HookQuestion) -> Result<HookAnswer, Text> {
+        let body = serde_json::to_string(question).map_err(Text::untranslated)?;
         let request = self.endpoint.request(&base::random::hex_id(), body)?;
         let response = self
             .endpoint
             .client
             .fetch(request, self.timeout * 2, ANSWER_BYTES_MAX)
             .await;
-        let response = response.map_err(|error| error.to_string())?;
+        let response = response.map_err(|error| error.text())?;
         read_answer(response.status(), response.body())
     }
 
-    fn fail(&self, why: String) -> Result<Option<String>, Refusal> {
+    fn fail(&self, why: Text) -> Result<Option<String>, Refusal> {
         base::metrics::HOOK_FAILURES.increment();
-        tracing::debug!(target: "events", hook = self.name, why, "a hook has failed");
+        tracing::debug!(target: "events", hook = self.name, why = why.to_string(), "a hook has failed");
         self.counts.add_failure(Timestamp::now(), why);
         match self.on_failure {
             Decision::Allow => Ok(None),
@@ -188,7 +189,7 @@ fn try_later(text: &str) -> Refusal {
 }
 
 /// The error never repeats the response: an administrator must not read other people's pages this way.
-fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, String> {
+fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let body = match status {
         StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,
         _ if status.is_success() => body,
@@ -200,7 +201,7 @@ fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, String> {
         .then(|| serde_json::from_slice::<HookAnswer>(body).ok());
     let mut answer = answer
         .flatten()
-        .ok_or("the answer is no JSON object with the decision allow or refuse")?;
+        .ok_or(text!("the response is not a JSON object with a valid decision"))?;
     // A refusal holds whatever its text is.
     if let Some(text) = &mut answer.text {
         text.retain(is_character);

@@ -11,6 +11,7 @@ use std::{
 
 use aws_lc_rs::hmac;
 use foldhash::HashMap;
+use i18n::{Text, text};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use storage::{Integration, IntegrationKind, StorageError};
@@ -51,7 +52,7 @@ pub(crate) struct Loaded {
 pub(crate) struct Counts {
     hits: AtomicU32,
     failures: AtomicU32,
-    last_failure: Mutex<Option<(Timestamp, String)>>,
+    last_failure: Mutex<Option<(Timestamp, Text)>>,
 }
 
 /// The counts of all rules and hooks. They outlast a load.
@@ -62,7 +63,7 @@ impl Counts {
         self.hits.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn add_failure(&self, at: Timestamp, why: String) {
+    pub(crate) fn add_failure(&self, at: Timestamp, why: Text) {
         *self.last_failure.lock() = Some((at, why));
         self.failures.fetch_add(1, Ordering::Relaxed);
     }
@@ -158,15 +159,20 @@ impl Integrations {
             url: url.to_owned(),
             // Without a key nothing is sent: a webhook's events wait, and a hook decides as on any failure.
             key: if stored.is_disabled {
-                Err("disabled because its creator's access has ended".to_owned())
+                Err(text!("disabled because its creator's access has ended"))
             } else {
-                key.map_err(|error| error.to_string())
+                key.map_err(|error| text!("cannot decrypt the signing key: {error}"))
             },
             client: match stored.is_of_owner {
                 true => Client::new(self.tls.clone()),
                 false => Client::for_the_internet(self.tls.clone(), transport::is_public),
             },
         }
+    }
+
+    /// Encodes a failure for the database, where every node reads it.
+    pub(crate) fn stored_failure(&self, why: Text) -> String {
+        storage::encode_text(&why.on_node(&self.server))
     }
 
     fn counts_of(&self, stored: &Integration) -> Arc<Counts> {
@@ -218,6 +224,7 @@ impl Integrations {
                 continue;
             }
             let last_failure = counts.last_failure.lock().clone().filter(|_| failures > 0);
+            let last_failure = last_failure.map(|(at, why)| (at, self.stored_failure(why)));
             let stored = self
                 .storage
                 .integrations()

@@ -62,7 +62,7 @@ impl Integrations {
                     warnings.push(Warning {
                         is_serious: false,
                         message: text!("the hook {name} has failed in the last five minutes"),
-                        advice: text!("see the Integrations page for the reason"),
+                        advice: last_failure(it),
                     });
                 }
                 IntegrationKind::Hook | IntegrationKind::Rule => {}
@@ -93,7 +93,7 @@ impl Integrations {
                 advice,
             )
         } else if it.kind == IntegrationKind::Webhook && has_waited(LATE) {
-            let advice = text!("see the Integrations page for the reason");
+            let advice = last_failure(it);
             (
                 false,
                 text!("events have waited for the webhook {name} for more than ten minutes"),
@@ -107,5 +107,16 @@ impl Integrations {
             message,
             advice,
         })
+    }
+}
+
+/// The reason goes in the advice because a warning whose message changes is sent again.
+fn last_failure(integration: &Integration) -> Text {
+    match &integration.last_failure {
+        Some((_, why)) if integration.failures > 0 => text!(
+            "fix the cause of the last failure: {why}",
+            why = storage::decode_text(why)
+        ),
+        _ => text!("see the Integrations page for the reason"),
     }
 }

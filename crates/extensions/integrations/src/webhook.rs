@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use http_body_util::{BodyExt, Limited};
 use hyper::StatusCode;
+use i18n::{Text, Translatable};
 use storage::{Integration, StorageError, events::Filter};
 use tokio::{
     sync::watch,
@@ -35,7 +36,7 @@ pub(crate) struct Webhook {
 
 /// A request that has not succeeded.
 struct Failure {
-    why: String,
+    why: Text,
     is_too_large: bool,
     retry_after: Option<Duration>,
 }
@@ -117,7 +118,7 @@ impl Webhook {
             .endpoint
             .client
             .send(self.endpoint.request(&id, body).map_err(failed)?, REQUEST_TIMEOUT);
-        let (head, body) = response.await.map_err(|error| failed(error.to_string()))?.into_parts();
+        let (head, body) = response.await.map_err(|error| failed(error.text()))?.into_parts();
         let _ = timeout(FIRST_DELAY, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await;
         head.status.is_success().then_some(()).ok_or_else(|| Failure {
             why: wrong_status(head.status),
@@ -164,7 +165,7 @@ impl Sender<'_> {
                 Err(failure) if failure.is_too_large && count > 1 => self.batch = count / 2,
                 Err(Failure { why, retry_after, .. }) => {
                     if delay == FIRST_DELAY {
-                        tracing::warn!(target: "events", webhook = webhook.stored.name, why, "a webhook has failed; its events wait");
+                        tracing::warn!(target: "events", webhook = webhook.stored.name, why = why.to_string(), "a webhook has failed; its events wait");
                     }
                     self.note_failure(why).await;
                     sleep(retry_after.unwrap_or_default().clamp(delay, ASKED_DELAY_MAX)).await;
@@ -179,11 +180,11 @@ impl Sender<'_> {
     }
 
     /// Errors of the database are ignored here and below: the events must go on, and the next call makes up for it.
-    async fn note_failure(&mut self, why: String) {
+    async fn note_failure(&mut self, why: Text) {
         base::metrics::WEBHOOK_FAILURES.increment();
         self.save().await;
         let (storage, stored) = (&self.integrations.storage, &self.webhook.stored);
-        let failure = (storage.now(), why);
+        let failure = (storage.now(), self.integrations.stored_failure(why));
         let _ = storage
             .integrations()
             .count((stored.kind, &stored.name), (0, 1), Some(&failure))

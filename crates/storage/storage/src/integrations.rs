@@ -65,6 +65,7 @@ pub struct Integration {
     /// Failed requests: all of a hook, and those of a webhook since its last success.
     pub failures: u64,
     /// Time and reason of the last failure.
+    /// Read the reason with [`decode_text`](crate::decode_text).
     pub last_failure: Option<(Timestamp, String)>,
     /// Time at which a webhook has found that events expired before it could send them.
     pub lost_at: Option<Timestamp>,

@@ -213,7 +213,7 @@ fn the_console_shows_why_a_webhook_fails_and_sends_again() -> Result<()> {
     eventually(|| listed(&owner, "webhooks", "audit")["state"]["failures"] != 0)?;
     browser
         .get("/integrations")
-        .says(200, "redirects are not followed")
+        .says(200, "redirects are not followed (node ")
         .says(200, "behind");
     let shown = fixture.logged_in("reader").get("/integrations").body + &owner.get("/audit").body;
     assert!(!shown.contains("secret-path"));

@@ -174,6 +174,10 @@ async fn a_hook_that_fails_gives_its_stated_outcome() -> Result<()> {
         }
     }
     eventually(|| listed(&owner, "hooks", "broken")["state"]["failures"] == 12)?;
+    assert_has(
+        &listed(&owner, "hooks", "broken")["state"]["failure"].to_string(),
+        " (node ",
+    );
     eventually(|| owner.get("/warnings").body.contains("the hook broken has failed"))
 }
 

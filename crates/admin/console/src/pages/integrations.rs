@@ -428,5 +428,5 @@ fn disabled_notice(state: &IntegrationState) -> Option<String> {
 
 fn last_failure(state: &IntegrationState) -> Option<String> {
     let (at, why) = state.failed_at.zip(state.failure.as_ref())?;
-    Some(t2("Last failure, {0}: {1}", format::time(&at), why))
+    Some(t2("Last failure, {0}: {1}", format::time(&at), translate_message(why)))
 }

@@ -25,8 +25,9 @@ pub struct IntegrationState {
     pub failures: u64,
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
-    /// Reason of the last failure.
-    pub failure: Option<String>,
+    /// Reason of the last failure, with the node that sent the request.
+    #[schema(value_type = Option<String>)]
+    pub failure: Option<Text>,
     /// Whether it is disabled because its creator's access has ended. Saving it enables it again.
     pub is_disabled: bool,
 }
@@ -97,7 +98,7 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
         hits: stored.hits,
         failures: stored.failures,
         failed_at,
-        failure,
+        failure: failure.as_deref().map(storage::decode_text),
         is_disabled: stored.is_disabled,
     })
 }

@@ -225,16 +225,16 @@ kind! {
 impl Command for ListWebhooks {
     fn print(&self, list: &WebhookList) -> Printout {
         Printout::table(&list.webhooks, ["NAME", "HOST", "ADDRESS", "EVENTS", "STATE"], |it| {
-            let (settings, failure) = (
-                &it.settings,
-                it.state.failure.as_deref().filter(|_| it.state.failures > 0),
-            );
+            let settings = &it.settings;
+            let failure = it.state.failure.as_ref().map(ToString::to_string);
             let cause = if it.state.is_disabled {
                 Some("disabled")
             } else if settings.paused {
                 Some("paused")
+            } else if it.state.failures > 0 {
+                failure.as_deref()
             } else {
-                failure
+                None
             };
             let state = cause.map_or_else(|| delay(&it.state), |cause| format!("{}; {cause}", delay(&it.state)));
             [

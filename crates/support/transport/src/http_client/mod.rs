@@ -22,6 +22,7 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
+use i18n::{Text, Translatable, text};
 use rustls::ClientConfig;
 use tokio::{net::TcpStream, time::timeout};
 use tower_service::Service;
@@ -45,19 +46,32 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 pub struct Client(legacy::Client<Connector, UnsyncBoxBody<Bytes, Cause>>);
 
 /// Reason why a request has no response. `server` is host and port, as the URL has them.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 #[allow(missing_docs, reason = "all variants have the same fields")]
 pub enum Error {
     /// DNS, TCP or TLS has failed. Nothing was sent.
-    #[error("cannot connect to {server}: {why}")]
     Connect { server: String, why: String },
     /// The connection has ended early, or the response is not valid or too large.
-    #[error("no complete response from {server}: {why}")]
     Response { server: String, why: String },
     /// The time is over.
-    #[error("{server} did not answer within {} s", limit.as_secs_f32())]
     Timeout { server: String, limit: Duration },
 }
+
+impl Translatable for Error {
+    fn text(&self) -> Text {
+        match self {
+            Self::Connect { server, why } => text!("cannot connect to {server}: {why}"),
+            Self::Response { server, why } => text!("no complete response from {server}: {why}"),
+            Self::Timeout { server, limit } => {
+                text!("{server} did not answer within {secs} s", secs = limit.as_secs_f32())
+            }
+        }
+    }
+}
+
+i18n::impl_display!(Error);
+
+impl std::error::Error for Error {}
 
 impl Client {
     /// A client for `http` and `https`.
