@@ -310,6 +310,7 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
     let (of_domain, of_other) = (host_status(&status, DOMAIN), host_status(&status, OTHER));
     for (host, words) in [(&of_domain, "connection"), (&of_other, "rejectedIdentifier")] {
         assert!(host["why"].as_str().unwrap().contains(words), "{host}");
+        assert!(host["why"].as_str().unwrap().contains(" (node "), "{host}");
         assert!(host["next_at"].is_string() && host["failed_at"].is_string(), "{host}");
     }
     assert_eq!(status["answers_challenges"], false);

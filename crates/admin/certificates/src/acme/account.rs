@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use i18n::text;
 use instant_acme::{AccountCredentials, ExternalAccountKey};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
@@ -85,8 +86,9 @@ impl Account {
         contact: &str,
         tls: Arc<ClientConfig>,
     ) -> Result<(Self, Option<Vec<u8>>), Failure> {
-        let unreadable =
-            |error: serde_json::Error| Failure::new(format!("cannot read the account's stored credentials: {error}"));
+        let unreadable = |error: serde_json::Error| {
+            Failure::translatable(text!("cannot read the account's stored credentials: {error}"))
+        };
         let found: StoredAccount = serde_json::from_slice(kept).map_err(unreadable)?;
         let client = Client::new(tls);
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));

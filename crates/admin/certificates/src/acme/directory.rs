@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use i18n::text;
 use rustls::ClientConfig;
 use serde::Deserialize;
 
@@ -34,6 +35,6 @@ pub(super) async fn fetch_directory(directory: &str, tls: Arc<ClientConfig>) -> 
     let client = Client::new(tls);
     let body = client.get(directory).await?;
     let whole: DirectoryObject = serde_json::from_slice(&body)
-        .map_err(|error| Failure::new(format!("{directory} is not an ACME directory (RFC 8555): {error}")))?;
+        .map_err(|error| Failure::translatable(text!("{directory} is not an ACME directory (RFC 8555): {error}")))?;
     Ok(whole.meta)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use i18n::{Text, text};
 use instant_acme::{Error, Problem, Subproblem};
 
 /// A failed request or order, described for the operator.
@@ -10,7 +11,7 @@ pub(super) struct Failure {
     /// Kind of failure.
     pub(super) kind: Kind,
     /// Reason, as a clause; the authority's own text if it sent one.
-    pub(super) why: String,
+    pub(super) why: Text,
     /// Delay that the authority asked for (`Retry-After`, RFC 8555 §6.6).
     pub(super) retry_after: Option<Duration>,
     /// Names that the authority refused or could not validate, if it said which.
@@ -34,9 +35,21 @@ const CHARS_MAX: usize = 800;
 impl Failure {
     /// Failure without a special reaction; the reason is a clause.
     pub(super) fn new(why: impl Into<String>) -> Self {
+        let why: String = why.into();
+        Self::translatable(Text::untranslated(why))
+    }
+
+    /// Like [`Self::new`], for a reason in Hearth's own words. Only one that needs no truncation stays translatable.
+    pub(super) fn translatable(why: Text) -> Self {
+        let english = why.to_string();
+        let shown = bounded(&english);
         Self {
             kind: Kind::Other,
-            why: bounded(&why.into()),
+            why: if shown == english {
+                why
+            } else {
+                Text::untranslated(shown)
+            },
             retry_after: None,
             names: Vec::new(),
         }
@@ -44,7 +57,7 @@ impl Failure {
 
     /// Timeout: the authority did not finish in time.
     pub(super) fn timed_out() -> Self {
-        Self::new("the certificate authority did not finish in time")
+        Self::translatable(text!("the certificate authority did not finish in time"))
     }
 
     pub(super) fn from_problem(problem: &Problem) -> Self {
@@ -67,7 +80,7 @@ impl Failure {
     /// Failure of an order because of these names.
     pub(super) fn of_names(refused: &[(String, Problem)]) -> Self {
         if refused.is_empty() {
-            return Self::new("the authority rejected the order and gave no reason");
+            return Self::translatable(text!("the CA rejected the order without giving a reason"));
         }
         let reasons = refused
             .iter()
@@ -84,7 +97,7 @@ impl From<Error> for Failure {
         match &error {
             Error::Api(problem) => Self::from_problem(problem),
             Error::Timeout(_) => Self::timed_out(),
-            Error::Json(error) => Self::new(format!("the response is not valid ACME (RFC 8555): {error}")),
+            Error::Json(error) => Self::translatable(text!("the response is not valid ACME (RFC 8555): {error}")),
             Error::Other(other) => {
                 let mut why = other.to_string();
                 let mut cause = other.source();
@@ -151,7 +164,7 @@ mod tests {
     fn check(problem: &str, kind: Kind, why: &str) {
         let problem: Problem = serde_json::from_str(problem).expect("a problem document");
         let failure = Failure::from_problem(&problem);
-        assert_eq!((failure.kind, failure.why.as_str()), (kind, why));
+        assert_eq!((failure.kind, failure.why.to_string().as_str()), (kind, why));
     }
 
     #[test]
@@ -179,7 +192,7 @@ mod tests {
             "two names (a.test: caa; b.test: dns: none)",
         );
         check("{}", Kind::Other, "the authority gave no reason");
-        let long = Failure::new("ä\n".repeat(1000));
-        assert!(long.why.chars().count() == CHARS_MAX + 1 && !long.why.contains('\n'));
+        let long = Failure::new("ä\n".repeat(1000)).why.to_string();
+        assert!(long.chars().count() == CHARS_MAX + 1 && !long.contains('\n'));
     }
 }

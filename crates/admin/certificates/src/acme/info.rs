@@ -66,7 +66,8 @@ pub struct OrderedHost {
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
     /// Reason why the last order failed, in the authority's own words if it gave a reason.
-    pub why: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
     /// Number of consecutive failures.
     pub failures: u32,
 }
@@ -111,7 +112,7 @@ impl OrderedHost {
                 let severity = if until.is_some() { Severity::Warn } else { Severity::Bad };
                 (
                     severity,
-                    describe_failure(&at, self.why.as_deref().unwrap_or_default(), next, until),
+                    describe_failure(&at, &self.why.clone().unwrap_or_default(), next, until),
                 )
             }
             (AcmeState::Valid, _, Some(until)) => {
@@ -128,7 +129,7 @@ impl OrderedHost {
     }
 }
 
-fn describe_failure(at: &str, why: &str, next: Option<String>, until: Option<String>) -> Text {
+fn describe_failure(at: &str, why: &Text, next: Option<String>, until: Option<String>) -> Text {
     match (next, until) {
         (Some(next), Some(until)) => {
             text!("failed {at}: {why}; next try {next}; the previous certificate is valid until {until}")

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::jobs::{Done, Job, Outcome};
 use cluster::Fence;
-use i18n::StaticText;
+use i18n::{StaticText, Translatable, text};
 use jiff::Timestamp;
 use ops::{OpsError, Services};
 use rustls::ClientConfig;
@@ -117,14 +117,14 @@ impl AcmeJob {
             Err(failure) => failure,
         };
         let refusal = AcmeRefusal {
-            why: failure.why,
+            why: failure.why.on_node(self.services.node_name()),
             retry_after: failure.retry_after,
         };
         self.services
             .subsystem::<Acme>()
             .failed(wanted, &claim_id, &refusal)
             .await?;
-        tracing::error!(target: "acme", host = host.domain, why = refusal.why, "certificate order failed");
+        tracing::error!(target: "acme", host = host.domain, why = refusal.why.to_string(), "certificate order failed");
         Ok(())
     }
 
@@ -142,7 +142,7 @@ impl AcmeJob {
             Err(failure) => return Err(refused.insert(failure).clone()),
         };
         let name = idna::domain_to_ascii(&host.domain)
-            .map_err(|_| Failure::new(format!("{} is not a valid DNS name", host.domain)))?;
+            .map_err(|_| Failure::translatable(text!("{name} is not a valid DNS name", name = host.domain)))?;
         tracing::info!(target: "acme", host = host.domain, directory = settings.directory, "ordering a certificate");
         let services = self.handler.certificates.service_domains(&host.domain);
         let issued = account.order(&name, &services, self.services.subsystem::<Acme>()).await;
@@ -155,13 +155,13 @@ impl AcmeJob {
         }
         let issued = issued?;
         check(&host.domain, &issued)
-            .map_err(|why| Failure::new(format!("the issued certificate cannot be used: {why}")))?;
+            .map_err(|why| Failure::translatable(text!("the issued certificate cannot be used: {why}")))?;
         Ok(issued)
     }
 
     /// The account at the authority: the stored one, or a new one.
     async fn account(&self, settings: &AcmeSettings) -> Result<Account, Failure> {
-        let failed = |error: OpsError| Failure::new(error.to_string());
+        let failed = |error: OpsError| Failure::translatable(error.text());
         let tls: Arc<ClientConfig> = self
             .handler
             .certificates
@@ -210,8 +210,7 @@ fn account_binding(settings: &AcmeSettings) -> Result<Option<ExternalAccountBind
         return Ok(None);
     }
     let binding = ExternalAccountBinding::parse(&settings.binding_id, &settings.binding_secret);
-    let missing =
-        || Failure::new("acme.eab_key_id is set and acme.eab_secret has no key: set both, as the authority gave them");
+    let missing = || Failure::translatable(text!("acme.eab_key_id is set and acme.eab_secret has no key: set both"));
     binding.map(Some).ok_or_else(missing)
 }
 

@@ -125,7 +125,7 @@ impl Acme {
             is_ordered: kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme),
             next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,
-            why: failed.map(|order| order.why.clone().unwrap_or_default()),
+            why: failed.map(|order| storage::decode_text(order.why.as_deref().unwrap_or_default())),
             failures: failed.map_or(0, |order| order.failures),
         };
         (host.severity, host.description) = host.describe(&time_text);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use i18n::text;
 use instant_acme::{
     AuthorizationHandle, AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus, Problem,
     RetryPolicy,
@@ -50,7 +51,7 @@ impl Account {
             tracing::warn!(
                 target: "acme",
                 domain,
-                why = failure.why,
+                why = failure.why.to_string(),
                 "the authority refused names of services; ordering without them"
             );
             services = accepted;
@@ -117,12 +118,12 @@ impl Account {
                 }
             }
             let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
-                return Err(Failure::new("the authority does not offer http-01 validation"));
+                return Err(Failure::translatable(text!("the CA does not offer http-01 validation")));
             };
             let answer = challenge.key_authorization();
             tokens.push(challenge.token.clone());
             let kept = challenges.put_challenge(&challenge.token, answer.as_str()).await;
-            kept.map_err(|why| Failure::new(format!("cannot store the answer to the challenge: {why}")))?;
+            kept.map_err(|why| Failure::translatable(text!("cannot store the challenge response: {why}")))?;
             challenge.set_ready().await.map_err(failed)?;
         }
         Ok(())
@@ -162,7 +163,7 @@ fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Op
     let (refused, accepted): (Vec<String>, Vec<String>) = services
         .iter()
         .cloned()
-        .partition(|name| failure.names.contains(name) || failure.why.contains(name.as_str()));
+        .partition(|name| failure.names.contains(name) || failure.why.to_string().contains(name.as_str()));
     let is_final = services.is_empty()
         || failure.kind == Kind::NoAccount
         || failure.names.iter().any(|name| name == domain)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use i18n::Text;
 use jiff::Timestamp;
 use ops::OpsError;
 use storage::{AcmeFailure, Host, StoredCertificate};
@@ -31,7 +32,7 @@ pub struct DueHost {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeRefusal {
     /// Reason, as a clause.
-    pub why: String,
+    pub why: Text,
     /// Pause that the authority demands.
     pub retry_after: Option<Duration>,
 }
@@ -111,8 +112,9 @@ impl Acme {
             now.subsec_millisecond().unsigned_abs(),
         );
         let next_at = held_until.max(now + pause);
+        let why = storage::encode_text(&refusal.why);
         let failure = AcmeFailure {
-            why: &refusal.why,
+            why: &why,
             next_at,
             held_until,
         };

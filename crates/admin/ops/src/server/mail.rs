@@ -24,7 +24,8 @@ impl Operation for TestMail {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let text = "This mail is a test of your chat server. Its settings for mail are right.\n";
-        Ok(cx.mailer.send(&[self.address], "Test mail", text).await?)
+        let sent = cx.mailer.send(&[self.address], "Test mail", text).await;
+        sent.map_err(|error| OpsError::Refused(error.text().on_node(cx.node_name())))
     }
 }
 

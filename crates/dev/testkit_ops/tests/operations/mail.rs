@@ -158,3 +158,11 @@ async fn only_owners_send_test_mails() {
         .unwrap();
     assert!(received.recv().await.unwrap().contains("Subject: Test mail"));
 }
+
+#[tokio::test]
+async fn a_failed_test_mail_names_the_node() {
+    let fixture = fixture().await;
+    let address = "a@home.example".to_owned();
+    let error = fixture.call(&local(), TestMail { address }).await.unwrap_err();
+    assert!(error.to_string().ends_with("(node node1)"), "{error}");
+}
