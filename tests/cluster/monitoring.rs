@@ -161,3 +161,20 @@ async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
     warned_everywhere(&fleet, "self-test on n2", "PUT")?;
     fleet.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_manual_backup_warns_about_its_node_without_a_schedule() -> Result<()> {
+    let mut fleet = Fleet::prepare(Kind::Postgres, 2).await?;
+    for node in 1..=2 {
+        fleet.set(node, "HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "0")?;
+        fleet.set(node, "HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none")?;
+    }
+    fleet.start_all()?;
+    fleet.enable(1)?;
+    fleet.wait_members(2, TIMEOUT).await?;
+
+    let follower = if fleet.senior()? == 1 { 2 } else { 1 };
+    ensure!(fleet.run(follower, &["backup", "now"]).is_err());
+    warned_everywhere(&fleet, &format!("backup on n{follower}"), "/proc/none")?;
+    fleet.finish()
+}

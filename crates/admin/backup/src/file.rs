@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt};
+use i18n::{Text, text};
 use tokio::{
     fs::OpenOptions,
     io::{AsyncWrite, AsyncWriteExt},
@@ -23,16 +24,30 @@ where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
-    let written = async {
-        let draft = Draft::of(path);
-        let bytes = write(parts, &draft.0).await?;
-        fs::rename(&draft.0, path)?;
-        Ok::<_, io::Error>(bytes)
-    };
-    written
+    write_atomically(parts, path)
         .await
-        .map_err(|error| io::Error::other(format!("the backup {} was not written: {error}", path.display())))
+        .map_err(|error| io::Error::other(not_written(path, &error)))
 }
+
+/// Like [`save_backup`], but returns the bare I/O error.
+pub(crate) async fn write_atomically<P, E>(
+    parts: impl Stream<Item = Result<P, E>> + Send,
+    path: &Path,
+) -> io::Result<u64>
+where
+    P: AsRef<[u8]> + Send,
+    E: Display + Send,
+{
+    let draft = Draft::of(path);
+    let bytes = write(parts, &draft.0).await?;
+    fs::rename(&draft.0, path)?;
+    Ok(bytes)
+}
+
+pub(crate) fn not_written(path: &Path, error: &io::Error) -> Text {
+    text!("the backup {file} was not written: {error}", file = path.display())
+}
+
 /// End of the name of a file that is not complete yet.
 pub(crate) const DRAFT_END: &str = ".part";
 

@@ -44,7 +44,7 @@ pub use list::{BackupList, State};
 pub use local_files::{LocalFiles, key_conflict};
 pub use place::{PART_BYTES, read_part};
 pub use restore::{BackupError, BackupFile};
-pub use schedule::{BackupJob, LastBackup};
+pub use schedule::{BackupFailure, BackupJob, LastBackup};
 pub use settings::{BackupSettings, BucketSettings};
 pub use write::Contents;
 

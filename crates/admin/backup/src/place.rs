@@ -16,7 +16,7 @@ use uploads::{Bucket, BucketWriter, StoreError};
 
 use crate::{
     Keeper, Parts,
-    file::{DRAFT_END, save_backup},
+    file::{DRAFT_END, not_written, write_atomically},
 };
 
 /// Size of the parts in which a file is read, in bytes. One fits into a message between servers.
@@ -63,7 +63,12 @@ impl Keeper {
         }
         let directory = Path::new(&record.place);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        created.map_err(|error| text!("{directory} cannot be created: {error}", directory = record.place))?;
+        created.map_err(|error| {
+            with_sandbox_hint(
+                text!("{directory} cannot be created: {error}", directory = record.place),
+                &error,
+            )
+        })?;
         for (name, _) in files_in(directory).unwrap_or_default() {
             if name.strip_suffix(DRAFT_END).and_then(time_in).is_some() {
                 // It only takes space.
@@ -76,7 +81,9 @@ impl Keeper {
     /// Stores a backup. Returns its size in bytes.
     pub(crate) async fn store(&self, record: &BackupRecord, parts: Parts) -> Result<u64, Text> {
         if let Some(path) = path(record) {
-            return save_backup(parts, &path).await.map_err(Text::untranslated);
+            return write_atomically(parts, &path)
+                .await
+                .map_err(|error| with_sandbox_hint(not_written(&path, &error), &error));
         }
         let writer = self.parts.files.write_to_bucket(self.bucket(record)?, &record.name);
         let mut writer = writer.map_err(Text::untranslated)?;
@@ -196,6 +203,14 @@ pub(crate) fn missing() -> Text {
     text!("the file is missing")
 }
 
+/// The packaged systemd unit makes most of the file system read-only for the service.
+fn with_sandbox_hint(why: Text, error: &io::Error) -> Text {
+    if error.kind() != io::ErrorKind::ReadOnlyFilesystem {
+        return why;
+    }
+    text!("{why}; under systemd, create the directory and add it to ReadWritePaths in hearth.service")
+}
+
 fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
@@ -203,4 +218,16 @@ fn is_absent(error: &io::Error) -> bool {
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn refused(error: StoreError) -> Text {
     text!("the S3 server failed: {error}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_read_only_file_system_gets_the_sandbox_hint() {
+        let message = |kind: io::ErrorKind| with_sandbox_hint(text!("failed"), &kind.into()).to_string();
+        assert!(message(io::ErrorKind::ReadOnlyFilesystem).contains("ReadWritePaths"));
+        assert_eq!(message(io::ErrorKind::StorageFull), "failed");
+    }
 }

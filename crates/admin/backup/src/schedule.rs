@@ -4,20 +4,31 @@ use std::sync::Arc;
 
 use base::jobs::{Done, Job, MINUTE, Outcome};
 use futures_util::stream;
-use i18n::{StaticText, text};
+use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use storage::StorageError;
 
-use crate::{BackupList, BackupSettings, Keeper, Source, State};
+use crate::{BackupList, BackupSettings, Keeper, Source, State, place::missing};
 
 /// What the job has last read in the list of backups, for warnings and metrics.
 #[derive(Default)]
 pub struct LastBackup {
-    failure: Mutex<Option<String>>,
+    failure: Mutex<Option<BackupFailure>>,
     made_at: Mutex<Option<Timestamp>>,
     /// Settings of this server's last attempt. With others, the next one need not wait.
     tried_with: Mutex<Option<Arc<BackupSettings>>>,
+}
+
+/// The latest backup, if it failed or is damaged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupFailure {
+    /// Name of the node that made the attempt.
+    pub node: String,
+    /// The reason.
+    pub why: Text,
+    /// Whether the schedule retries it.
+    pub is_retried: bool,
 }
 
 /// Makes the backups. In a cluster, the senior server does; each server looks after its own directory.
@@ -31,14 +42,27 @@ pub struct BackupJob {
 }
 
 impl LastBackup {
-    /// Reason why the last backup failed; `None` if it is good. Only the server that makes the next one reports it.
-    pub fn failure(&self) -> Option<String> {
+    /// Reason why the last backup failed; `None` if it is good. Only the leader reports it.
+    pub fn failure(&self) -> Option<BackupFailure> {
         self.failure.lock().clone()
     }
 
     /// Time of the newest good backup of the cluster.
     pub fn made_at(&self) -> Option<Timestamp> {
         *self.made_at.lock()
+    }
+}
+
+impl BackupFailure {
+    fn of(list: &BackupList, is_retried: bool) -> Option<Self> {
+        let (record, why) = list.failure()?;
+        // Without a schedule, nothing would clear a warning about an old scheduled backup or a file that was moved.
+        let is_failed_manual = !record.is_scheduled && record.failure.is_some() && why != missing();
+        (is_retried || is_failed_manual).then(|| Self {
+            node: record.server.clone(),
+            why,
+            is_retried,
+        })
     }
 }
 
@@ -73,15 +97,18 @@ impl BackupJob {
             keeper.check(keeper.begin_check(newest.clone()).await?, parts).await?;
             list = self.list().await?;
         }
-        let failure = list
-            .failure()
-            .filter(|_| is_responsible)
-            .map(|(_, why)| why.to_string());
+        let failure = if is_senior {
+            BackupFailure::of(&list, is_responsible)
+        } else {
+            None
+        };
         self.last.failure.lock().clone_from(&failure);
         *self.last.made_at.lock() = list.newest(&State::Good).map(|good| good.started_at);
         let deleted = keeper.delete_expired(is_senior).await;
-        if let Some(why) = failure {
-            return Err(why.into());
+        if let Some(failure) = failure
+            && failure.is_retried
+        {
+            return Err(failure.why.on_node(&failure.node).into());
         }
         Ok(match (made, deleted?) {
             (Some(made), _) => Done::saying(text!(

@@ -165,12 +165,17 @@ pub(crate) fn certificate_order(message: Text, is_bad: bool) -> Finding {
     }
 }
 
-/// Finding for a backup that the server could not make by itself.
-pub(crate) fn failed_backup(why: &str) -> Finding {
+/// Finding for a failed backup.
+pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
+    let advice = if failure.is_retried {
+        text!("free some space, or change the place of backups or backup.keep; the server tries again every hour")
+    } else {
+        text!("fix the cause, then run `hearth backup now`")
+    };
     Finding::error(
         StaticText("backup"),
-        text!("the last backup failed: {why}"),
-        text!("free some space, or change the place of backups or backup.keep; the server tries again every hour"),
+        text!("the last backup failed: {why}", why = failure.why),
+        advice,
     )
 }
 

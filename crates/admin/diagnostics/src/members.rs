@@ -41,8 +41,11 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
         if checks_again {
             health.check_here();
         }
-        let found = health.own_findings().into_iter().filter(|it| it.severity != "good");
-        ready(Ok(found.map(|it| Problem::of(&health.server, it)).collect()))
+        let found = health
+            .own_findings()
+            .into_iter()
+            .filter(|(_, it)| it.severity != "good");
+        ready(Ok(found.map(|(node, it)| Problem::of(&node, it)).collect()))
     });
 }
 

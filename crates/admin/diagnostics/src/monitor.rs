@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use auth::Authenticator;
-use backup::{BackupSettings, LastBackup};
+use backup::{BackupFailure, BackupSettings, LastBackup};
 use certificates::{Acme, CertificateManager, OrderedCertificates, Origins};
 use cluster::secrets::KeyStatus;
 use i18n::text;
@@ -58,6 +58,7 @@ struct Results {
     limits: Vec<Finding>,
     clock: Option<Finding>,
     key: Option<Finding>,
+    backup_failure: Option<BackupFailure>,
     /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
     senders: Vec<ops::server::Finding>,
     /// Sources of accounts that do not answer this server.
@@ -88,7 +89,7 @@ struct Checked {
     domains: Arc<Vec<String>>,
     origins: Arc<Origins>,
     served: Vec<Arc<CertificateAndKey>>,
-    backup_failure: Option<String>,
+    backup_failure: Option<BackupFailure>,
 }
 
 impl HealthMonitor {
@@ -104,8 +105,7 @@ impl HealthMonitor {
 
     /// Returns the latest warnings of the whole cluster.
     pub fn warnings(&self) -> HealthWarnings {
-        let own = self.own_findings().into_iter();
-        let mut findings: Vec<_> = own.map(|it| (self.server.to_string(), it)).collect();
+        let mut findings = self.own_findings();
         let results = self.results.lock();
         findings.extend(results.others.iter().cloned());
 
@@ -127,9 +127,13 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the latest results of this server, good and bad.
-    pub(crate) fn own_findings(&self) -> Vec<ops::server::Finding> {
+    /// Returns the latest results of this server, good and bad, each with the node that it concerns.
+    pub(crate) fn own_findings(&self) -> Vec<(String, ops::server::Finding)> {
         let results = self.results.lock();
+        let backup = results
+            .backup_failure
+            .as_ref()
+            .map(|failure| (failure.node.clone(), crate::failed_backup(failure)));
         results
             .checks
             .iter()
@@ -137,8 +141,9 @@ impl HealthMonitor {
             .chain(&results.limits)
             .chain(&results.clock)
             .chain(&results.absent_sources)
-            .cloned()
-            .map(Into::into)
+            .map(|finding| (self.server.to_string(), finding.clone()))
+            .chain(backup)
+            .map(|(node, finding)| (node, finding.into()))
             .collect()
     }
 
@@ -305,7 +310,7 @@ impl HealthMonitor {
             let ordered = self.results.lock().ordered.clone();
             let mut findings = crate::certificates(&checked.origins, &checked.domains, &ordered);
             findings.extend(known.iter().cloned());
-            findings.extend(checked.backup_failure.as_deref().map(crate::failed_backup));
+            self.results.lock().backup_failure.clone_from(&checked.backup_failure);
             // DNS takes seconds. Until it has answered, its previous results are shown.
             self.publish(&findings, &names, true);
             names = crate::names(&listeners, &checked.domains).await;

@@ -195,7 +195,10 @@ impl Sources {
             &base::metrics::BACKUP_INTERVAL,
             DAY * self.backup_settings.load().every_days,
         );
-        scrape.set(&base::metrics::BACKUP_FAILED, self.last_backup.failure().is_some());
+        scrape.set(
+            &base::metrics::BACKUP_FAILED,
+            self.last_backup.failure().is_some_and(|failure| failure.is_retried),
+        );
         scrape.set(
             &base::metrics::BACKUP_LAST_SUCCESS,
             timestamp(self.last_backup.made_at().unwrap_or_default()),
