@@ -218,7 +218,9 @@ impl<D: Directory> Office<D> {
             );
         }
         assert!(self.log_in("carol", PASSWORD).await.is_ok());
-        assert_has(&self.compare().unwrap_err().to_string(), "cannot connect to ldap://");
+        let error = self.compare().unwrap_err().to_string();
+        assert_has(&error, "cannot connect to ldap://");
+        assert_has(&error, " (node ");
         while !self.hearth(&["warning", "list"], "")?.contains(&warning) {
             sleep(POLL_INTERVAL).await;
         }

@@ -280,14 +280,14 @@ impl Sources {
     }
 
     /// Handles a user whom a sync found missing, replaced or `disabled`. A disabled user's identity is stored, so that
-    /// they get the account back when they are enabled again.
+    /// they get the account back when they are enabled again. Returns whether this call revoked their access.
     pub(crate) async fn record_departure(
         &self,
         source: &Source,
         jid: &Jid,
         account: &Existing,
         disabled: Option<&Person>,
-    ) -> Result<(), SourceError> {
+    ) -> Result<bool, SourceError> {
         let mut accepted = None;
         if let Some(person) = disabled {
             // Users who were disabled under 0.1.0 are linked by the first sync after the upgrade.
@@ -299,7 +299,7 @@ impl Sources {
             accepted = link.ok().map(|link| (person, link));
         }
         if accepted.is_none() && !account.belongs_to(source) {
-            return Ok(());
+            return Ok(false);
         }
 
         let departed = account.with_identities(|identities| {
@@ -309,7 +309,8 @@ impl Sources {
             identities.record_departure(source);
         });
         self.store(account, &departed).await?;
-        self.mark_left(source, jid, &departed).await
+        self.mark_left(source, jid, &departed).await?;
+        Ok(account.link.left_at.is_none())
     }
 
     /// Ends the access of somebody whom the source does not let in any more. The data stays.

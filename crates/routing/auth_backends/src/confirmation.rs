@@ -69,7 +69,7 @@ impl Sources {
         }
         for sign_on in refused {
             if accounts.is_current_sign_on(&sign_on, source.name()).await? {
-                self.drop_person(source, sign_on.account).await?;
+                self.drop_person(source, sign_on.account, report).await?;
             }
         }
         Ok(())
@@ -181,7 +181,12 @@ impl Sources {
         storage::later(sign_on.confirmed_at, UNCONFIRMED_MAX) < self.storage.now()
     }
 
-    async fn drop_person(&self, source: &Source, account: AccountId) -> Result<(), SourceError> {
+    async fn drop_person(
+        &self,
+        source: &Source,
+        account: AccountId,
+        report: &mut SourceReport,
+    ) -> Result<(), SourceError> {
         let Some((account, jid)) = self.account_at(source.host(), account).await? else {
             return Ok(());
         };
@@ -191,7 +196,9 @@ impl Sources {
             self.mark_left(source, &jid, &account).await?;
             self.update_groups_of(source, account.id, &[]).await?;
         }
-        self.end_sign_on(&source.config, account.id).await
+        self.end_sign_on(&source.config, account.id).await?;
+        report.add_revoked(&jid);
+        Ok(())
     }
 
     async fn end_sign_on(&self, source: &SourceConfig, account: AccountId) -> Result<(), SourceError> {

@@ -41,6 +41,12 @@ pub struct SourceReport {
     /// Reasons why the source is not, or not fully, taken over.
     #[schema(value_type = Vec<String>)]
     pub problems: Vec<Text>,
+    /// Number of users whose access through this backend the sync revoked.
+    #[serde(default)]
+    pub revoked_count: u64,
+    /// JIDs of the first 20 of them.
+    #[serde(default)]
+    pub revoked: Vec<String>,
 }
 
 /// A person or a group that was left out.
@@ -75,6 +81,13 @@ impl SourceReport {
             } else {
                 format!("{jid} ({})", details.join(", "))
             });
+        }
+    }
+
+    pub(crate) fn add_revoked(&mut self, jid: &protocol::Jid) {
+        self.revoked_count += 1;
+        if self.revoked.len() < EXAMPLES_MAX {
+            self.revoked.push(jid.to_string());
         }
     }
 

@@ -200,9 +200,12 @@ impl Sources {
 
     async fn compare_and_report(&self, source: &Source, host_id: storage::HostId, request: i64, settings: &str) {
         let (host, name) = (source.host(), source.name());
-        let report = self.compare(host, name).await;
+        let mut report = self.compare(host, name).await;
         if let Some(problem) = report.problems.first().filter(|_| source.outage().is_none()) {
             tracing::warn!(target: "sources", host, source = name, %problem, "a comparison was not complete");
+        }
+        for problem in &mut report.problems {
+            *problem = problem.clone().on_node(&self.node);
         }
         let bytes = postcard::to_allocvec(&Stored {
             request,
@@ -225,8 +228,15 @@ fn key(source: &Source) -> (String, String) {
 /// The number of requests, and the last report.
 fn state_of(all: &[SourceComparison], host: &str, name: &str) -> (i64, Option<Stored>) {
     let found = all.iter().find(|it| it.domain == host && it.source == name);
-    let report = found.and_then(|it| postcard::from_bytes(it.report.as_ref()?).ok());
+    let report = found.and_then(|it| decode(it.report.as_deref()?));
     (found.map_or(0, |it| it.requests), report)
+}
+
+fn decode(bytes: &[u8]) -> Option<Stored> {
+    // COMPAT(Hearth, 0.1.0): its reports end before `revoked_count` and `revoked`. Zeros decode as their defaults.
+    let mut padded = bytes.to_vec();
+    padded.extend([0_u8; 2]);
+    postcard::from_bytes(&padded).ok()
 }
 
 /// Changes with the order and the settings of a host's sources. It is stored, so a secret gives it only 16 bits.
@@ -244,4 +254,22 @@ fn settings_digest(order: &Order) -> String {
         }
     }
     digest(&text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_without_the_revocation_fields_is_readable() {
+        let stored = Stored {
+            request: 7,
+            settings: String::new(),
+            was_away: false,
+            report: SourceReport::default(),
+        };
+        let bytes = postcard::to_allocvec(&stored).expect("a report can be serialized");
+        let old = decode(&bytes[..bytes.len() - 2]);
+        assert_eq!(old.map(|old| old.report), Some(stored.report));
+    }
 }

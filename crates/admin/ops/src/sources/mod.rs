@@ -97,7 +97,7 @@ impl Operation for ListSources {
                 settings,
             } = config;
             let (outage, last_comparison) = (
-                cx.sources.outage(&host, &name),
+                cx.sources.outage(&host, &name).map(|why| why.on_node(cx.node_name())),
                 cx.sources.last_report(&host, &name).await?,
             );
             sources.push(Source {
@@ -292,6 +292,9 @@ pub fn printout(report: &SourceReport) -> Printout {
             .iter()
             .map(|entry| format!("{}: {}", entry.name, entry.why));
         list("left out", report.left_out_count, left_out.collect());
+    }
+    if report.revoked_count > 0 {
+        list("access revoked", report.revoked_count, report.revoked.clone());
     }
     if report.taken_over_count > 0 {
         lines.push(format!(

@@ -375,10 +375,14 @@ impl<'a> Comparison<'a> {
             if sources
                 .require_claim(self.order, source, jid, Some(account))
                 .await
-                .is_ok()
-                && let Err(error) = sources.record_departure(source, jid, account, entry.as_ref()).await
+                .is_err()
             {
-                self.report.add_problem(error.text());
+                continue;
+            }
+            match sources.record_departure(source, jid, account, entry.as_ref()).await {
+                Ok(true) => self.report.add_revoked(jid),
+                Ok(false) => {}
+                Err(error) => self.report.add_problem(error.text()),
             }
         }
         self.create_accounts(host).await?;

@@ -40,6 +40,8 @@ async fn a_list_that_is_cut_short_ends_only_the_access_of_those_who_have_left() 
     staff.state.lock().list_max = Some(1);
     let report = world.sources.compare(HOST, "staff").await;
     assert_eq!(problems(&report), "the source's list is incomplete: size limit");
+    assert_eq!(report.revoked, ["ben@hearth.test", "cleo@hearth.test"]);
+    assert_eq!(world.sources.compare(HOST, "staff").await.revoked_count, 0);
     assert_eq!(world.people_of("staff").await, ["ann", "dan"]);
     assert_eq!(world.groups_of("dan").await, ["group of dan"]);
     assert!(world.groups_of("ben").await.is_empty());

@@ -39,7 +39,7 @@ async fn the_account_its_groups_and_its_role_follow_the_provider() {
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
 
     let person = provider.state.lock().person.take();
-    world.compare("oidc").await;
+    assert_eq!(world.compare("oidc").await.revoked, ["juliet@hearth.test"]);
     assert!(world.people_of("oidc").await.is_empty() && world.groups_of("juliet").await.is_empty());
 
     provider.state.lock().person = person;
