@@ -48,7 +48,7 @@ pub struct Outage {
     /// The server, the cause and the time.
     #[serde(flatten)]
     pub time: OutageTime,
-    /// Its sessions in the minute before. None if it had run for less than a minute.
+    /// Its sessions in the last sample before the outage. None if there is no recent sample.
     pub sessions: Option<u64>,
     /// Number of other servers that ran in the minute before.
     pub other_servers: usize,
@@ -133,35 +133,35 @@ impl Outage {
         }
     }
 
-    /// What users noticed, as clauses.
+    /// Estimates what users noticed, as clauses.
     #[must_use]
     pub fn effect(&self) -> Vec<Text> {
         let Some(count) = self.sessions else {
-            return vec![text!("unknown: the server had run for less than a minute")];
+            return vec![text!("unknown: there is no sample from just before the outage")];
         };
         let is_alone = self.other_servers == 0;
         let lost = match (count, self.time.cause) {
-            (0, _) => text!("nobody was connected to it"),
+            (0, _) => text!("its last sample had no sessions; later logins are not counted"),
             (_, OutageCause::Stopped) if !is_alone && !self.is_total => {
-                text!("sessions that had to move to another server: {count}")
+                text!("sessions to hand over, as last sampled: {count}")
             }
-            _ => text!("sessions that lost their connection: {count}"),
+            _ => text!("disconnected sessions, as last sampled: {count}"),
         };
         let down = match (is_alone, self.is_total) {
-            (true, _) => Some(text!("no other server was running, so nobody could chat")),
-            (false, true) => Some(text!("the other servers went down too, so nobody could chat")),
+            (true, _) => Some(text!("no other node appears to have been running")),
+            (false, true) => Some(text!("the other nodes appear to have gone down too")),
             (false, false) => None,
         };
         let before = self.all_sessions_before;
         let recovery = match self.all_sessions_after {
             _ if count == 0 || self.is_total => None,
-            None => Some(text!("whether they come back is known after four minutes")),
+            None => Some(text!("reconnections are estimated after four minutes")),
             // Nine of ten count as all, because people come and go anyway.
             Some(after) if before.saturating_sub(after) * 10 <= count => Some(text!(
-                "they came back: all servers had {before} sessions before, and {after} four minutes later"
+                "they probably reconnected: {before} sessions in total before, {after} four minutes later"
             )),
             Some(after) => Some(text!(
-                "not all came back: all servers had {before} sessions before, and {after} four minutes later"
+                "some may not have reconnected: {before} sessions in total before, {after} four minutes later"
             )),
         };
         [Some(lost), down, recovery].into_iter().flatten().collect()
@@ -236,25 +236,25 @@ mod tests {
         ];
         assert_eq!(
             effect(Failed, 2_000, &pair),
-            "sessions that lost their connection: 30; \
-             they came back: all servers had 50 sessions before, and 48 four minutes later"
+            "disconnected sessions, as last sampled: 30; \
+             they probably reconnected: 50 sessions in total before, 48 four minutes later"
         );
-        assert!(effect(Failed, 2_000, &[pair[1], pair[2], ("b", 1_190, 46)]).contains("not all came back"));
+        assert!(effect(Failed, 2_000, &[pair[1], pair[2], ("b", 1_190, 46)]).contains("some may not have reconnected"));
         assert_eq!(
             effect(Stopped, 2_000, &pair[..3]),
-            "sessions that lost their connection: 30; the other servers went down too, so nobody could chat"
+            "disconnected sessions, as last sampled: 30; the other nodes appear to have gone down too"
         );
         assert_eq!(
             effect(Stopped, 1_200, &pair),
-            "sessions that had to move to another server: 30; whether they come back is known after four minutes"
+            "sessions to hand over, as last sampled: 30; reconnections are estimated after four minutes"
         );
         assert_eq!(
             effect(Stopped, 2_000, &[("a", 980, 3)]),
-            "sessions that lost their connection: 3; no other server was running, so nobody could chat"
+            "disconnected sessions, as last sampled: 3; no other node appears to have been running"
         );
         assert_eq!(
             effect(Failed, 2_000, &[("a", 980, 0), ("b", 990, 9), ("b", 1_200, 9)]),
-            "nobody was connected to it"
+            "its last sample had no sessions; later logins are not counted"
         );
         assert!(effect(Failed, 2_000, &[("a", 1_100, 3)]).starts_with("unknown"));
     }
