@@ -75,15 +75,21 @@ impl Authority {
 
     /// Signs a certificate signing request.
     pub(crate) fn sign(&self, request: &str) -> Result<Issued> {
+        let names = self.requested_names(request)?;
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        self.signed(&names, DAYS, "")
+    }
+
+    /// Saves a signing request as `leaf.csr`, and returns its DNS names.
+    pub(crate) fn requested_names(&self, request: &str) -> Result<Vec<String>> {
         self.write("leaf.csr", request)?;
         let text = self.openssl("req -in leaf.csr -noout -text -verify")?;
         let names = text.lines().find(|line| line.contains("DNS:"));
         let names = names.with_context(|| format!("the request has no names: {text}"))?;
-        let names: Vec<&str> = names
+        Ok(names
             .split(',')
-            .map(|name| name.trim().trim_start_matches("DNS:"))
-            .collect();
-        self.signed(&names, DAYS, "")
+            .map(|name| name.trim().trim_start_matches("DNS:").to_owned())
+            .collect())
     }
 
     fn signed(&self, domains: &[&str], days: i64, key: &str) -> Result<Issued> {

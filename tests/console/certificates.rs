@@ -519,3 +519,18 @@ fn revoked_certificates_of_others_are_listed() -> Result<()> {
         .says(200, "<code>1a:2b</code> (2026-03-01)");
     Ok(())
 }
+
+#[test]
+fn a_signing_request_covers_the_service_domains_by_default() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let authority = Authority::new()?;
+    let service = format!("conference.{OTHER}");
+    let covers_service = |arguments: &[&str]| -> Result<bool> {
+        let names = authority.requested_names(&fixture.hearth(arguments)?)?;
+        Ok(names.contains(&service))
+    };
+
+    assert!(covers_service(&["certificate", "csr", OTHER])?);
+    assert!(!covers_service(&["certificate", "csr", OTHER, "--no-services"])?);
+    Ok(())
+}

@@ -5,10 +5,11 @@ use ops::{
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal, CsrRequest, ImportRequest, KeyAlgorithm},
     cluster::NodeNames,
     prelude::*,
+    server::covers,
 };
 
 use super::{ask, incompatible_version};
-use crate::{LocalCertificates, Vault};
+use crate::{LocalCertificates, Vault, refusal::is_domain};
 
 /// Upper limit for a chain or a key in bytes; enough for dozens of certificates.
 pub const PEM_BYTES_MAX: usize = 96 * 1024;
@@ -229,6 +230,10 @@ pub struct RequestCertificate {
     #[schema(default = json!([]))]
     #[arg(long = "name", value_name = "NAME")]
     pub names: Vec<String>,
+    /// Omit the host's service domains, such as conference.example.org, which a running server adds by default.
+    #[serde(default)]
+    #[arg(long)]
+    pub no_services: bool,
     /// Type of the new private key.
     #[serde(default)]
     #[schema(default = "ecdsa-p256")]
@@ -282,7 +287,7 @@ impl Operation for RequestCertificate {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<SigningRequest, OpsError> {
-        let request = CsrRequest {
+        let mut request = CsrRequest {
             host: self.host,
             names: self.names,
             key: self.key,
@@ -293,6 +298,14 @@ impl Operation for RequestCertificate {
             country: self.country,
         };
         check_request(&request)?;
+        if !self.no_services {
+            let host = request.host.trim().to_lowercase();
+            for service in cx.subsystem::<dyn LocalCertificates>().service_domains(&host) {
+                if is_domain(&service) && !request.names.iter().any(|name| covers(name.trim(), &service)) {
+                    request.names.push(service);
+                }
+            }
+        }
         match ask(cx, self.node, CertificateAction::Request(request)).await? {
             CertificateAnswer::Request(request) => Ok(SigningRequest { request }),
             _ => Err(incompatible_version(self.node)),

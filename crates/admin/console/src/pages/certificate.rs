@@ -100,6 +100,7 @@ async fn request(request: PageRequest) -> Answer {
         node: server.node,
         host: request.param("host").to_owned(),
         names: names.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
+        no_services: false,
         key: match form.raw("key") {
             "ecdsa-p384" => KeyAlgorithm::EcdsaP384,
             "rsa-3072" => KeyAlgorithm::Rsa3072,
