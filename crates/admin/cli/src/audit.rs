@@ -1,7 +1,7 @@
 //! `hearth audit`
 
 use clap::Args;
-use ops::{Printout, audit::ListAuditLog, or_dash, time_text};
+use ops::{Printout, audit::ListAuditLog, or_dash, properties::beginning, time_text};
 
 use crate::{Client, Commands, Failure, tree::Handmade};
 
@@ -10,6 +10,8 @@ pub(crate) fn declare(commands: &mut Commands) {
 }
 
 /// List what administrators have done, latest first. Texts match any part of a value, case-sensitively.
+///
+/// Long values are abbreviated; --json prints them in full.
 #[derive(Debug, Args)]
 pub(crate) struct Audit {
     #[command(flatten)]
@@ -31,9 +33,12 @@ impl Handmade for Audit {
             &entries,
             ["TIME", "ACTOR", "ACTION", "TARGET", "CHANGE", "OUTCOME"],
             |entry| {
-                let change = match (&entry.before, &entry.after) {
-                    (Some(before), after) => Some(format!("{before} -> {}", or_dash(after.as_ref()))),
-                    (None, after) => after.clone(),
+                let change = match (
+                    entry.before.as_deref().map(beginning),
+                    entry.after.as_deref().map(beginning),
+                ) {
+                    (Some(before), after) => Some(format!("{before} -> {}", or_dash(after))),
+                    (None, after) => after,
                 };
                 [
                     time_text(entry.at),

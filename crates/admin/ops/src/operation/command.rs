@@ -6,6 +6,9 @@ use serde::Serialize;
 
 use super::Operation;
 
+/// Widest table column, in characters. A longer cell overflows in its own row instead of widening the others.
+const COLUMN_WIDTH_MAX: usize = 64;
+
 /// An operation that is also a command. The fields of the request are its arguments and flags. Of a list, the command
 /// reads all pages.
 pub trait Command: Operation + Args {
@@ -50,7 +53,7 @@ impl Printout {
     /// Names with their values, one on each line.
     #[must_use]
     pub fn details(lines: &[(&str, String)]) -> Self {
-        let line = |(name, value): &(&str, String)| format!("{:19}{}", format!("{name}:"), one_line(value));
+        let line = |(name, value): &(&str, String)| format!("{:18} {}", format!("{name}:"), one_line(value));
         lines.iter().map(line).collect()
     }
 
@@ -109,11 +112,11 @@ fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
     let rows = rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    // A long text does not widen all rows. `format!` would also panic for a width above 65,535.
-    let widths: Vec<usize> = (0..rows[0].len())
-        .filter_map(|column| Some(width(column)?.min(200)))
-        .collect();
+    let width = |column: usize| {
+        let lengths = rows.iter().map(|row| row[column].chars().count());
+        lengths.filter(|length| *length <= COLUMN_WIDTH_MAX).max().unwrap_or(0)
+    };
+    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
@@ -177,7 +180,7 @@ mod tests {
     #[test]
     fn a_long_cell_does_not_widen_the_other_rows() {
         let rows = ["x".repeat(70_000), "y".to_owned()].map(|cell| vec![cell, "end".to_owned()]);
-        assert_eq!(table(&["A", "B"], &rows).lines().last().map(str::len), Some(205));
+        assert_eq!(table(&["A", "B"], &rows).lines().last(), Some("y  end"));
     }
 
     #[test]

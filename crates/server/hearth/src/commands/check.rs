@@ -55,6 +55,13 @@ pub(super) fn invalid_configuration(problems: &Problems, output: Output) -> Fail
 }
 
 fn print(findings: &[Finding], output: Output) {
+    // Only a printout with a failure fails.
+    let _ = output.print(&findings, printout(findings));
+}
+
+fn printout(findings: &[Finding]) -> Printout {
+    let longest = findings.iter().map(|finding| finding.subject.0.len()).max();
+    let width = longest.unwrap_or(0) + 2;
     let lines = findings.iter().map(|finding| {
         let level = match finding.level {
             Level::Ok => "ok     ",
@@ -65,12 +72,11 @@ fn print(findings: &[Finding], output: Output) {
         let advice = finding
             .advice
             .iter()
-            .map(|advice| format!("\n        {:15}{advice}", ""))
+            .map(|advice| format!("\n        {:width$}{advice}", ""))
             .collect::<String>();
-        format!("{level} {:15}{}{advice}", finding.subject, finding.message)
+        format!("{level} {:width$}{}{advice}", finding.subject, finding.message)
     });
-    // Only a printout with a failure fails.
-    let _ = output.print(&findings, lines.collect::<Printout>());
+    lines.collect()
 }
 
 fn configured(configuration: &Configuration) -> Vec<Finding> {
@@ -129,4 +135,15 @@ async fn test_source(server: &mut Client, Source { host, name, .. }: Source) -> 
         Err(Failure::Operation(why) | Failure::Usage(why)) => Some(Text::untranslated(why)),
     };
     diagnostics::source_finding(&host, &name, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_subject_does_not_run_into_its_message() {
+        let finding = Finding::ok(StaticText("authentication backend"), text!("responds"));
+        assert_eq!(printout(&[finding]).text, "ok      authentication backend  responds");
+    }
 }

@@ -43,3 +43,13 @@ fn the_audit_log_is_listed_with_the_filters_of_its_page() {
         "{cut:?}"
     );
 }
+
+#[test]
+fn audit_abbreviates_long_values_except_in_json() {
+    let home = Home::with_database();
+    let value = "/directory".repeat(19);
+    home.hearth(&["property", "set", "backup.directory", &value]).done();
+
+    assert!(!home.hearth(&["audit"]).done().contains(&value));
+    assert!(home.hearth(&["audit", "--json"]).done().contains(&value));
+}
