@@ -11,6 +11,7 @@ mod help;
 mod owner_process;
 mod restore;
 mod shell;
+mod suggestions;
 
 use std::path::PathBuf;
 
@@ -92,7 +93,9 @@ pub(crate) struct Invocation {
 impl Invocation {
     /// Parses the arguments. Exits the process if they are invalid or ask for help.
     pub(crate) fn read() -> (Self, Command) {
-        let matches = parser().get_matches();
+        let matches = parser()
+            .try_get_matches()
+            .unwrap_or_else(|error| suggestions::improve(error, &parser(), std::env::args_os()).exit());
         // Child processes inherit the arguments, and their parent has already printed the notices.
         if !owner_process::is_current() && !calls::is_secret_reader() {
             aliases::print_notices(&matches);

@@ -34,3 +34,22 @@ fn names_may_be_short_as_long_as_there_is_one_host() {
     hearth("account show maria.novak@localhost").done();
     server.stop();
 }
+
+#[test]
+fn unknown_commands_get_only_sensible_suggestions() {
+    let home = Home::new();
+    for (line, expected) in [
+        ("user list", Some("'account'")),
+        ("acount", Some("'account'")),
+        ("ldap", Some("'auth-backend'")),
+        ("version", Some("'--version'")),
+        ("--json account rm", Some("'delete'")),
+        ("account lsit", Some("'list'")),
+        ("server", None),
+    ] {
+        let outcome = home.hearth(&line.split(' ').collect::<Vec<_>>());
+        outcome.failed(2, "unrecognized subcommand");
+        let tip = outcome.err.lines().find(|line| line.contains("tip:"));
+        assert_eq!(tip.and_then(|tip| tip.rsplit(": ").next()), expected, "{line}");
+    }
+}
