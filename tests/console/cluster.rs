@@ -190,6 +190,7 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
 
         until(&mut first, "/cluster/outages", "n2 failed", within)?;
         first.get("/cluster/outages").says(200, "not back yet");
+        first.get("/").says(200, "Recent outages and restarts");
 
         // The restarted server has another number. Its old address leads to the same page.
         fleet.servers.push(home.start()?);

@@ -35,12 +35,6 @@ pub(crate) const TOPICS: &[Topic] = &[
         ],
     },
     Topic {
-        slug: "sources",
-        title: Label("Sources of accounts, as they are stored"),
-        about: Label("To edit a source in a form, use the Sources of accounts page."),
-        prefixes: &["auth_backends.", "ldap."],
-    },
-    Topic {
         slug: "guessing",
         title: Label("Password guessing"),
         about: Label("When logins are delayed, and addresses blocked."),
@@ -193,6 +187,12 @@ pub(crate) const TOPICS: &[Topic] = &[
         ],
     },
     Topic {
+        slug: "sources",
+        title: Label("Authentication backends (raw JSON)"),
+        about: Label("To edit a source in a form, use the Sources of accounts page."),
+        prefixes: &["auth_backends.", "ldap."],
+    },
+    Topic {
         slug: "more",
         title: Label("More"),
         about: Label("Other settings."),
@@ -240,5 +240,10 @@ mod tests {
             assert_eq!(Topic::of(name).slug, slug, "{name}");
             assert!(Topic::find(slug).is_some());
         }
+    }
+
+    #[test]
+    fn raw_backend_properties_come_after_the_everyday_topics() {
+        assert_eq!(TOPICS[TOPICS.len() - 2].slug, Topic::of("sources.list").slug);
     }
 }

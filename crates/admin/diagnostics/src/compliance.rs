@@ -13,7 +13,7 @@ use protocol::xep::external_services::ExternalService;
 
 use super::{Finding, Listeners, dns::is_private, reach::srv_target};
 
-const SUBJECT: StaticText = StaticText("compliance");
+const SUBJECT: StaticText = StaticText("XEP support");
 
 /// Size and type of the file for which the tester asks for an upload slot.
 const UPLOAD: (u64, &str) = (1234, "image/png");

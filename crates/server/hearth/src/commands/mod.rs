@@ -47,7 +47,7 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     /// Run the server.
     Run(RunOptions),
-    /// Check configuration, database, certificates, ports, DNS, calls, compliance and limits, and say what to do.
+    /// Check configuration, database, certificates, ports, DNS, calls, XEP support and limits, and say what to do.
     Check,
     /// Ask the running server whether it is ready for clients. The exit status is 0 if it is, and 1 if not.
     Health,

@@ -171,3 +171,9 @@ fn a_public_admin_listener_causes_a_warning() {
     let outcome = Home::new().hearth(&[&["check", "--json"], &PORTS[..16], &["--admin-listen", "0.0.0.0:0"]].concat());
     assert_eq!(level(&outcome, "can be reached from other machines"), "warning");
 }
+
+#[test]
+fn xep_findings_are_not_labeled_like_the_compliance_archive() {
+    let outcome = check(&Home::with_database(), &[]);
+    assert!(outcome.out.contains(r#""subject": "XEP support""#), "{outcome:?}");
+}
