@@ -166,7 +166,7 @@ async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
 async fn a_failed_manual_backup_warns_about_its_node_without_a_schedule() -> Result<()> {
     let mut fleet = Fleet::prepare(Kind::Postgres, 2).await?;
     for node in 1..=2 {
-        fleet.set(node, "HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "0")?;
+        fleet.set(node, "HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "0")?;
         fleet.set(node, "HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none")?;
     }
     fleet.start_all()?;

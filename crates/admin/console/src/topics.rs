@@ -244,6 +244,6 @@ mod tests {
 
     #[test]
     fn raw_backend_properties_come_after_the_everyday_topics() {
-        assert_eq!(TOPICS[TOPICS.len() - 2].slug, Topic::of("sources.list").slug);
+        assert_eq!(TOPICS[TOPICS.len() - 2].slug, Topic::of("auth_backends.list").slug);
     }
 }
