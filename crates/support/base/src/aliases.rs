@@ -92,7 +92,7 @@ pub const ALIASES: &[Alias] = &[
     Alias::new(RestPath, "/sources/{host}/{name}/test", "/auth-backends/{host}/{name}/test"),
 ];
 
-/// A deprecated name. It displays as the deprecation notice.
+/// A deprecated name and its replacement. `Display` formats the deprecation notice.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Alias {
     /// The namespace of both names.
@@ -110,11 +110,11 @@ pub enum NameKind {
     Command,
     /// A command followed by one of its long flags.
     Flag,
-    /// A key of `hearth.toml`, along with its environment variable and flag.
+    /// A key in `hearth.toml`, along with its environment variable and flag.
     ConfigKey,
     /// A property, whether stored or pinned.
     Property,
-    /// A setting of an authentication backend.
+    /// An authentication backend setting.
     BackendSetting,
     /// A path template below `/api/v1`, for all of its methods.
     RestPath,

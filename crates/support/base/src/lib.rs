@@ -1,14 +1,12 @@
-//! Infrastructure that every part of the server uses. It depends on neither XMPP nor the database.
+//! Infrastructure shared by all parts of the server, independent of XMPP and the database.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | typed settings and system properties | [`settings`] |
-//! | rate limits, budgets and batching | [`limits`] |
-//! | metric declarations and the Prometheus exporter | [`metrics`] |
-//! | periodic jobs | [`jobs`] |
-//! | log output, levels and queries | [`logging`] |
-//! | cryptographically secure randomness | [`random`] |
-//! | typed requests between nodes, independent of the transport | [`rpc`] |
+//! - [`settings`]: typed settings and properties
+//! - [`limits`]: rate limits, budgets and batching
+//! - [`metrics`]: metric declarations and the Prometheus exporter
+//! - [`jobs`]: scheduled jobs
+//! - [`logging`]: log output, levels and queries
+//! - [`random`]: cryptographically secure randomness
+//! - [`rpc`]: typed, transport-independent requests between nodes
 
 pub mod aliases;
 pub mod jobs;

@@ -1,4 +1,4 @@
-//! Random bytes that nobody can guess, from the operating system. All secrets and ids of this server come from here.
+//! Cryptographically secure randomness from the operating system, used for all of the server's secrets and IDs.
 
 use std::cell::Cell;
 
@@ -15,10 +15,10 @@ pub fn substitute_random(source: Option<Substitute>) {
     SUBSTITUTE.set(source);
 }
 
-/// Fills the buffer with random bytes.
+/// Fills `buffer` with random bytes.
 ///
 /// # Panics
-/// If the system has no random source.
+/// Panics if the operating system's CSPRNG is unavailable.
 pub fn fill(buffer: &mut [u8]) {
     // The slot is empty during the call, so that a substitute can delegate to this function.
     if let Ok(Some(source)) = SUBSTITUTE.try_with(Cell::take) {
@@ -26,13 +26,13 @@ pub fn fill(buffer: &mut [u8]) {
         SUBSTITUTE.set(Some(source));
         return;
     }
-    getrandom::fill(buffer).expect("the operating system always has random bytes once it has started");
+    getrandom::fill(buffer).expect("the OS random source is always available after boot");
 }
 
 /// Returns `N` random bytes.
 ///
 /// # Panics
-/// If the system has no random source.
+/// Panics if the operating system's CSPRNG is unavailable.
 #[must_use]
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
@@ -40,10 +40,10 @@ pub fn bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// Returns an id of 128 random bits, as 32 hexadecimal digits.
+/// Returns a random 128-bit ID as 32 hexadecimal digits.
 ///
 /// # Panics
-/// If the system has no random source.
+/// Panics if the operating system's CSPRNG is unavailable.
 #[must_use]
 pub fn hex_id() -> String {
     format!("{:032x}", u128::from_be_bytes(bytes()))

@@ -1,4 +1,4 @@
-//! Fixed texts in constants.
+//! Translatable string constants.
 
 use std::fmt::{self, Display};
 
@@ -6,12 +6,12 @@ use serde::Serialize;
 
 use crate::{Text, Translatable};
 
-/// A text without values that can be copied, for constants and tables: `StaticText("IP addresses")`.
+/// A `Copy` message without arguments, for use in constants and tables: `StaticText("IP addresses")`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct StaticText(pub &'static str);
 
 impl Display for StaticText {
-    /// The text in English.
+    /// Writes the English text, honoring width and alignment.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.0)
     }

@@ -1,25 +1,24 @@
-//! Conversion of the values in `text!`. A value that is [`Translatable`] stays a message; any other value becomes a
-//! string.
+//! Argument conversion for `text!`. [`Translatable`] arguments become nested messages, and all others become strings.
 //!
-//! Both traits have a method `value`, which is called on `&Part`. The compiler prefers [`AsText`], which needs no
-//! further reference, and takes [`AsPlain`] where `AsText` is not implemented.
+//! This uses autoref specialization: both traits define a `value` method, which is called on `&Part`. Method resolution
+//! prefers [`AsText`], which needs no extra reference, and falls back to [`AsPlain`].
 
 use std::fmt::Display;
 
 use crate::{Translatable, Value};
 
-/// A value of `text!`.
+/// Wraps a `text!` argument for method dispatch.
 pub struct Part<T>(pub T);
 
-/// Conversion of values that can be translated.
+/// The preferred conversion, for translatable arguments.
 pub trait AsText {
-    /// The value as a message.
+    /// Converts the argument to a nested message.
     fn value(&self) -> Value;
 }
 
-/// Conversion of all other values.
+/// The fallback conversion, for any `Display` argument.
 pub trait AsPlain {
-    /// The value as a string.
+    /// Converts the argument to a plain string.
     fn value(&self) -> Value;
 }
 
@@ -35,7 +34,7 @@ impl<T: Display + ?Sized> AsPlain for &Part<&T> {
     }
 }
 
-/// Converts a value of `text!`.
+/// Converts a `text!` argument to a `Value`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! value {

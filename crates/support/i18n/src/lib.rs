@@ -1,13 +1,7 @@
-//! Messages that can be shown in several languages.
+//! Translatable messages.
 //!
-//! A message is an English template with values: `text!("there is no account {account}")`. `Display` writes it in
-//! English. The template is also the key of its translations, so a translation is one lookup.
-//!
-//! | to find | look in |
-//! |---|---|
-//! | messages, and their form between servers | here |
-//! | fixed texts in constants | `constant` |
-//! | how `text!` stores a value | `convert` |
+//! A message is an English template plus its arguments, as in `text!("account {account} not found")`. `Display` renders
+//! it in English. The template doubles as the translation key, so translating takes a single lookup.
 //! | messages in JSON, with their templates | `tree` |
 
 mod constant;
@@ -25,33 +19,33 @@ pub use constant::StaticText;
 pub use macros::text;
 pub use tree::TextTree;
 
-/// A message. Create it with [`text!`].
+/// A translatable message, usually created with [`text!`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Text {
     template: Cow<'static, str>,
     values: Vec<(Cow<'static, str>, Value)>,
 }
 
-/// A value in a message.
+/// An argument substituted into a message template.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Value {
-    /// The same in every language, such as a name.
+    /// A string that is never translated, such as a name.
     Plain(String),
-    /// A message that is translated, too.
+    /// A nested message, translated along with its parent.
     Text(Text),
 }
 
-/// A value that has a message, such as an error.
+/// A type that can be rendered as a translatable message, such as an error.
 pub trait Translatable {
-    /// The message.
+    /// Returns the message that describes this value.
     fn text(&self) -> Text;
 }
 
-/// Finds the translation of a template.
+/// Looks up the translation of a template.
 type Find<'a> = &'a dyn Fn(&str) -> Option<Cow<'static, str>>;
 
 impl Text {
-    /// Message without values.
+    /// Creates a message without arguments.
     #[must_use]
     pub const fn new(template: &'static str) -> Self {
         Self {
@@ -60,14 +54,14 @@ impl Text {
         }
     }
 
-    /// Adds a value for `{name}`.
+    /// Binds `value` to the `{name}` placeholder.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: Value) -> Self {
         self.values.push((Cow::Borrowed(name), value));
         self
     }
 
-    /// Text from outside, such as an error of the operating system. It is the same in every language.
+    /// Wraps external text, such as an OS error, so that it appears verbatim in every language.
     pub fn untranslated(text: impl Display) -> Self {
         Self::new("{text}").with("text", Value::Plain(text.to_string()))
     }
@@ -80,11 +74,11 @@ impl Text {
             .with("node", Value::Plain(node.to_owned()))
     }
 
-    /// Message in another language. `find` returns the translation of a template. A template without one stays English.
+    /// Renders the message with the translations returned by `find`, falling back to English where one is missing.
     #[must_use]
     pub fn translate(&self, find: Find<'_>) -> String {
         let mut text = String::new();
-        // Writing to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = self.write(&mut text, find);
         text
     }
@@ -107,7 +101,7 @@ impl Text {
 }
 
 impl Display for Text {
-    /// The message in English.
+    /// Renders the message in English.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write(f, &|_| None)
     }
@@ -127,7 +121,8 @@ impl<T: Translatable + ?Sized> Translatable for &T {
     }
 }
 
-/// A number with its noun, in English: `1 day`, `2 days`. For texts that are not translated, such as audit entries.
+/// Formats a count with its English noun, as in `1 day` or `2 days`. Intended for untranslated text such as audit
+/// entries.
 #[must_use]
 pub fn counted<N: Copy + Display + PartialEq + From<u8>>(number: N, singular: &str, plural: &str) -> String {
     let noun = if number == N::from(1) { singular } else { plural };
@@ -139,7 +134,7 @@ pub fn quoted(value: impl Debug) -> String {
     format!("{value:?}")
 }
 
-/// Implements `Display` for types that are [`Translatable`]: they are shown as their message in English.
+/// Implements `Display` for [`Translatable`] types by rendering their message in English.
 #[macro_export]
 macro_rules! impl_display {
     ($($type:ty),+) => { $(
@@ -151,8 +146,8 @@ macro_rules! impl_display {
     )+ };
 }
 
-/// In JSON, which programs and people read, a message is an English string. Other formats are for other servers, which
-/// can translate it: template and values.
+/// Human-readable formats such as JSON get the rendered English string. Binary formats get the template and its
+/// arguments, so that the receiving node can translate the message.
 impl Serialize for Text {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {

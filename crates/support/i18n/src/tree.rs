@@ -1,4 +1,4 @@
-//! A message's structure, for self-describing formats such as JSON.
+//! A structured representation of messages for self-describing formats such as JSON.
 
 use std::borrow::Cow;
 

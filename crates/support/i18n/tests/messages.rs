@@ -1,4 +1,4 @@
-//! Messages in English and in another language, and their way to other servers.
+//! Message rendering, translation and serialization.
 
 #![allow(clippy::unwrap_used)]
 

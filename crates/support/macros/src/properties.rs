@@ -1,4 +1,4 @@
-//! `#[derive(Properties)]`. The module `base::settings` documents it, and has what the generated code uses.
+//! Implementation of `#[derive(Properties)]`. See `base::settings` for its documentation and supporting types.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -14,8 +14,9 @@ pub(crate) fn derive(input: proc_macro::TokenStream) -> proc_macro::TokenStream 
 
 fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
     let Data::Struct(data) = &input.data else {
-        return Err(Error::new_spanned(input, "only a struct can have properties"));
+        return Err(Error::new_spanned(input, "Properties can only be derived for structs"));
     };
+
     let (mut defaults, mut visits) = (Vec::new(), Vec::new());
     for field in &data.fields {
         let (name, mut default) = (&field.ident, quote!(Default::default()));
@@ -30,6 +31,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         }
         defaults.push(quote!(#name: #default));
     }
+
     let name = &input.ident;
     Ok(quote! {
         impl Default for #name {
@@ -46,11 +48,12 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
     })
 }
 
-/// The statement that shows one property and its field to `each`.
+/// Parses a `#[property]` attribute and generates the code that passes its declaration and field to the visitor.
 fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
     let name: LitStr = arguments.parse()?;
     arguments.parse::<Token![,]>()?;
     let label: LitStr = arguments.parse()?;
+
     let (ident, field_type) = (&field.ident, &field.ty);
     let (mut description, mut part) = (first_paragraph(&field.attrs), None);
     let mut kind = quote!(<#field_type as ::base::settings::Closed>::KIND);
@@ -91,13 +94,14 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
             }
         }
     }
+
     if !description.ends_with('.') {
         return Err(Error::new_spanned(
             name,
-            "the comment of this field is its description: write full sentences",
+            "the doc comment is used as help text and must consist of full sentences",
         ));
     }
-    // Limits are rarely sensitive, but a new switch or address must not count as harmless by default.
+    // Numeric limits are rarely sensitive, but a new toggle or endpoint must not be assumed harmless.
     let inherited = declared_effects(&input.attrs)?.filter(|effects| is_number || !effects.is_empty());
     let Some(effects) = declared_effects(&field.attrs)?.or(inherited) else {
         return Err(Error::new_spanned(
@@ -105,6 +109,7 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
             "add #[effects(none)] or #[effects(…)] to this field: see base::settings::Effect",
         ));
     };
+
     let part = part.iter();
     Ok(quote! {
         let declaration = ::base::settings::Declaration {
@@ -122,7 +127,7 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
     })
 }
 
-/// The variants listed in `#[effects]`; `None` without that attribute.
+/// Returns the variants listed in `#[effects]`, or `None` if the attribute is absent.
 fn declared_effects(attributes: &[Attribute]) -> syn::Result<Option<Vec<Ident>>> {
     let Some(attribute) = attributes.iter().find(|attribute| attribute.path().is_ident("effects")) else {
         return Ok(None);
@@ -131,7 +136,7 @@ fn declared_effects(attributes: &[Attribute]) -> syn::Result<Option<Vec<Ident>>>
     Ok(Some(names.into_iter().filter(|name| name != "none").collect()))
 }
 
-/// The first paragraph of a doc comment, on one line.
+/// Returns the first paragraph of a doc comment, joined into one line.
 fn first_paragraph(attributes: &[Attribute]) -> String {
     let comments = attributes.iter().filter(|attribute| attribute.path().is_ident("doc"));
     let lines = comments.filter_map(|comment| Some(text_of(&comment.meta.require_name_value().ok()?.value)));

@@ -1,4 +1,4 @@
-//! The macro `text!`. The crate `i18n` exports it; use it from there.
+//! Implementation of `text!`, which `i18n` re-exports.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,18 @@ pub(crate) fn generate(input: TokenStream) -> TokenStream {
     expand(input).unwrap_or_else(|Wrong(span, why)| error(span, &why))
 }
 
-/// Position and description of an error.
+/// A compile error's location and message.
 struct Wrong(Span, String);
 
 fn expand(input: TokenStream) -> Result<TokenStream, Wrong> {
     let mut arguments = split(input).into_iter();
     let template = arguments.next().unwrap_or_default();
     let [template] = template.as_slice() else {
-        return Err(Wrong(Span::call_site(), "the template is one string".to_owned()));
+        return Err(Wrong(Span::call_site(), "the template must be a single string literal".to_owned()));
     };
     let span = template.span();
     let mut given = named(arguments)?;
+
     let mut output = code("::i18n::Text::new");
     output.extend([in_parentheses(template.clone().into())]);
     for name in placeholders(&template.to_string()).map_err(|why| Wrong(span, why))? {
@@ -32,13 +33,14 @@ fn expand(input: TokenStream) -> Result<TokenStream, Wrong> {
         output.extend(code(".with"));
         output.extend([in_parentheses(arguments)]);
     }
+
     match given.into_iter().next() {
-        Some((name, (span, _))) => Err(Wrong(span, format!("the template has no {{{name}}}"))),
+        Some((name, (span, _))) => Err(Wrong(span, format!("the template has no {{{name}}} placeholder"))),
         None => Ok(output),
     }
 }
 
-/// Splits the input at its commas. Commas inside parentheses do not count.
+/// Splits the input at top-level commas.
 fn split(input: TokenStream) -> Vec<Vec<TokenTree>> {
     let mut parts = vec![Vec::new()];
     for token in input {
@@ -48,12 +50,12 @@ fn split(input: TokenStream) -> Vec<Vec<TokenTree>> {
             (_, None) => {}
         }
     }
-    // A comma may follow the last argument.
+    // Allow a trailing comma.
     parts.retain(|part| !part.is_empty());
     parts
 }
 
-/// Reads the arguments `name = value`.
+/// Parses `name = value` arguments.
 fn named(arguments: impl Iterator<Item = Vec<TokenTree>>) -> Result<BTreeMap<String, (Span, TokenStream)>, Wrong> {
     let mut values = BTreeMap::new();
     for argument in arguments {
@@ -63,14 +65,14 @@ fn named(arguments: impl Iterator<Item = Vec<TokenTree>>) -> Result<BTreeMap<Str
             }
             other => {
                 let span = other.first().map_or_else(Span::call_site, TokenTree::span);
-                return Err(Wrong(span, "a value is given as name = value".to_owned()));
+                return Err(Wrong(span, "expected name = value".to_owned()));
             }
         }
     }
     Ok(values)
 }
 
-/// The different names in braces, in their order.
+/// Returns the distinct placeholder names in order of first appearance.
 fn placeholders(template: &str) -> Result<Vec<String>, String> {
     let mut names = Vec::new();
     for part in template.split('{').skip(1) {
@@ -78,7 +80,7 @@ fn placeholders(template: &str) -> Result<Vec<String>, String> {
         let is_name = name.starts_with(|first: char| first.is_ascii_lowercase())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if !is_name {
-            return Err(format!("{{{name}}} is not the name of a value"));
+            return Err(format!("invalid placeholder {{{name}}}"));
         }
         if !names.iter().any(|known| known == name) {
             names.push(name.to_owned());
@@ -88,16 +90,16 @@ fn placeholders(template: &str) -> Result<Vec<String>, String> {
 }
 
 fn code(text: &str) -> TokenStream {
-    text.parse().expect("the macro's own code is correct")
+    text.parse().expect("generated code is syntactically valid")
 }
 
 fn in_parentheses(tokens: TokenStream) -> TokenTree {
     Group::new(Delimiter::Parenthesis, tokens).into()
 }
 
-/// Code that reports an error at this position.
-fn error(span: Span, why: &str) -> TokenStream {
-    let tokens = code(&format!("::core::compile_error! {{ {why:?} }}"));
+/// Generates a `compile_error!` invocation at `span`.
+fn error(span: Span, message: &str) -> TokenStream {
+    let tokens = code(&format!("::core::compile_error! {{ {message:?} }}"));
     tokens
         .into_iter()
         .map(|mut token| {

@@ -1,9 +1,10 @@
-//! Memory and CPU time of idle TLS connections: `cargo run --release -p transport --example idle [connections]`.
+//! Measures the memory and CPU cost of idle TLS connections:
+//! `cargo run --release -p transport --example idle [connections]`.
 //!
-//! Compares our own TLS stream with tokio-rustls, using the same rustls configuration.
+//! Compares this crate's TLS stream with tokio-rustls, using the same rustls configuration.
 //!
-//! The server runs in a separate process, so that its memory can be measured alone. Each connection is counted after it
-//! has sent and received a message, while a task waits for more data.
+//! The server runs in a separate process so that its memory can be measured in isolation. Each connection is measured
+//! after one round trip, while its task is waiting for more data.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::future::poll_fn;
@@ -22,7 +23,6 @@ use transport::{
 
 const TOKIO_RUSTLS: &str = "tokio-rustls";
 const MESSAGE: usize = 300;
-/// Timeout for a handshake.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn main() {
@@ -106,7 +106,7 @@ async fn echo_tokio_rustls(tls: TlsServer, socket: Socket) {
 async fn measure(stream: &str, connections: usize) {
     let mut server = Server::start(stream);
     let client = client();
-    // The first connection allocates what is shared by all, so it is not measured.
+    // Warm up with one unmeasured connection, which allocates the shared state.
     let mut clients = vec![connect(&client, &server.address).await];
     let before = server.resident();
     let cpu = server.cpu_ticks();
@@ -116,6 +116,7 @@ async fn measure(stream: &str, connections: usize) {
     let bytes = (server.resident() - before) * 1024 / connections;
     let micros = (server.cpu_ticks() - cpu) * 10_000 / connections;
     println!("{connections} idle connections: {bytes} bytes of server memory each, {micros} µs of CPU to connect");
+
     let cpu = server.cpu_ticks();
     let rounds = 20;
     let message = [b'x'; MESSAGE];
@@ -171,14 +172,14 @@ impl Server {
         }
     }
 
-    /// Resident memory in KiB.
+    /// Returns the resident memory in KiB.
     fn resident(&self) -> usize {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.split_whitespace().next().unwrap().parse().unwrap()
     }
 
-    /// CPU time of all threads, in hundredths of a second.
+    /// Returns the CPU time of all threads, in hundredths of a second.
     fn cpu_ticks(&self) -> usize {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
@@ -193,7 +194,7 @@ impl Drop for Server {
     }
 }
 
-/// A client that accepts any certificate.
+/// Creates a client that accepts any certificate.
 fn client() -> TlsClient {
     TlsClient::new(TrustAnchors::default(), InvalidCertificate::Report, TIMEOUT).unwrap()
 }

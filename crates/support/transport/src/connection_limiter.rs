@@ -1,4 +1,4 @@
-//! Connection limits: open connections in total and per address, and accepted connections per second.
+//! Admission control: limits on open connections and on the accept rate, both in total and per IP address.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -12,20 +12,20 @@ use parking_lot::Mutex;
 use crate::network::client_network;
 use crate::settings::ConnectionLimits;
 
-/// File descriptors reserved for the database, the logs and the operator.
+/// File descriptors reserved for the database, logging and administration.
 const RESERVED_DESCRIPTORS: u64 = 64;
-/// One address may use this part of the accept rate and of its burst: one fifth.
+/// Number of equal shares that the accept rate and burst are divided into. An IP address starts with one.
 const ACCEPT_SHARES: u32 = 5;
-/// Smallest burst of one address, so that low limits do not refuse a client with several connections.
+/// Minimum burst per IP address, so that low limits do not reject a client that opens several connections.
 const ADDRESS_BURST_MIN: u32 = 20;
-/// Further connections that an address may have for each of its known users. A web client needs three: its BOSH session,
-/// and two connections for requests.
+/// Extra connections granted to an IP address per known user. A web client needs three: one for its BOSH session and
+/// two for HTTP requests.
 const CONNECTIONS_PER_USER: usize = 3;
-/// This many known users give their address one more share of the accept rate, up to all shares but one.
+/// Number of known users that earn an IP address another share of the accept rate, up to all shares but one.
 const USERS_PER_SHARE: u32 = 200;
-/// Refusals of one address are logged once a minute.
+/// Rate at which rejections are logged for a single IP address.
 const ADDRESS_LOG_RATE: Rate = Rate::per(1, 60, 1);
-/// Lines for all addresses together.
+/// Rate at which rejections are logged across all IP addresses.
 const LOG_RATE: Rate = Rate::per(1000, 60, 1000);
 
 pub(crate) const OPEN: Limit = Limit {
@@ -46,7 +46,8 @@ pub(crate) const OPEN_OF_ADDRESS: Limit = Limit {
 
 pub(crate) const KNOWN_USERS: Limit = Limit {
     name: "connections_known_users",
-    subject: "Further open connections of an address, for each session of an account that an administrator answers for",
+    subject: "Extra connections allowed from an IP address for each of its sessions, excluding guests and \
+         self-registered accounts",
     unit: Unit::Count,
     bounds: &[("session", Bound::Fixed(CONNECTIONS_PER_USER))],
     excess: "The connection is closed.",
@@ -54,7 +55,7 @@ pub(crate) const KNOWN_USERS: Limit = Limit {
 
 pub(crate) const ACCEPTS: Limit = Limit {
     name: "connections_accepts",
-    subject: "New connections each second",
+    subject: "New connections per second",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Property("connections.accepts_per_second")),
@@ -63,40 +64,40 @@ pub(crate) const ACCEPTS: Limit = Limit {
             Bound::PartOf("connections.accepts_per_second", ACCEPT_SHARES as usize),
         ),
     ],
-    excess: "Connections of that address are closed. At the limit of the server, all new ones wait.",
+    excess: "New connections from that IP address are closed. At the server-wide limit, all new connections wait.",
 };
 
 pub(crate) const LOG_LINES: Limit = Limit {
     name: "connections_log_lines",
-    subject: "Log lines about refused connections",
+    subject: "Log lines about rejected connections",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Rate(LOG_RATE)),
         ("IP address", Bound::Rate(ADDRESS_LOG_RATE)),
     ],
-    excess: "The line is left out.",
+    excess: "The line is not logged.",
 };
 
-/// Reason for a refused connection.
+/// The reason a connection was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// [`ConnectionLimits::connections`] is reached, or the limit that follows from the process's file descriptors.
+    /// The node has reached [`ConnectionLimits::connections`], or the cap implied by its file descriptor limit.
     #[error("the server has reached its connection limit")]
     Full,
-    /// [`ConnectionLimits::connections_per_address`] is reached for this address.
-    #[error("the address has reached its connection limit")]
+    /// The IP address has reached [`ConnectionLimits::connections_per_address`].
+    #[error("too many connections from this IP address")]
     Address,
-    /// The address has used its share of [`ConnectionLimits::accepts_per_second`].
-    #[error("the address opens connections too fast")]
+    /// The IP address has exhausted its quota of [`ConnectionLimits::accepts_per_second`].
+    #[error("connection rate limit exceeded for this IP address")]
     Rate,
-    /// The address is in one of the networks of [`ConnectionLimits::blocked`].
-    #[error("the network of the address is blocked")]
+    /// The IP address matches [`ConnectionLimits::blocked`].
+    #[error("the IP address is in a blocked network")]
     Blocked,
-    /// A listed load balancer sent no valid PROXY header.
-    #[error("the load balancer sent no valid PROXY header")]
+    /// A trusted load balancer did not send a valid PROXY header.
+    #[error("missing or invalid PROXY header from the load balancer")]
     Proxy,
-    /// The process has no free file descriptor.
-    #[error("the process has no file descriptor left; raise its limit (LimitNOFILE, ulimit -n)")]
+    /// The process has run out of file descriptors.
+    #[error("out of file descriptors; raise the limit (LimitNOFILE, ulimit -n)")]
     Descriptors,
 }
 
@@ -113,12 +114,13 @@ impl Refusal {
     }
 }
 
-/// Counts connections and enforces the limits. Listeners can share one.
+/// Tracks connections and enforces their limits. Can be shared between listeners.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     settings: ArcSwap<ConnectionLimits>,
     open: Budget<()>,
     by_client: Budget<IpAddr>,
+    /// Number of known users' sessions per client network; see `ConnectionPermit::count_known_user`.
     known_users: Budget<IpAddr>,
     accept_limit: Mutex<RateLimit>,
     client_rates: KeyedRate<IpAddr>,
@@ -128,7 +130,7 @@ pub struct ConnectionLimiter {
 }
 
 impl ConnectionLimiter {
-    /// Starts with no open connection.
+    /// Creates a limiter, capping the connection limit to the available file descriptors.
     pub fn new(settings: ConnectionLimits) -> Arc<Self> {
         let settings = within_descriptors(settings);
         Arc::new(Self {
@@ -144,7 +146,7 @@ impl ConnectionLimiter {
         })
     }
 
-    /// Changes the limits. Open connections stay, even if there are now too many.
+    /// Updates the limits. Existing connections stay open even if they exceed the new limits.
     pub fn set_limits(&self, settings: ConnectionLimits) {
         let settings = within_descriptors(settings);
         self.open.resize(settings.connections, UNLIMITED);
@@ -152,22 +154,22 @@ impl ConnectionLimiter {
         self.settings.store(Arc::new(settings));
     }
 
-    /// Number of connections that hold a permit or are about to get one.
+    /// Returns the number of open connections, including those still being admitted.
     pub fn open(&self) -> usize {
         self.open.used()
     }
 
-    /// Number of connections from this address, or from its /64 network for IPv6.
+    /// Returns the number of open connections from `address`, or from its /64 for IPv6.
     pub fn open_from(&self, address: IpAddr) -> usize {
         self.by_client.used_by(&client_network(address))
     }
 
-    /// The last address that was refused because of [`ConnectionLimits::connections_per_address`], and when.
+    /// Returns the IP address most recently rejected by [`ConnectionLimits::connections_per_address`], and when.
     pub fn last_at_limit(&self) -> Option<(IpAddr, Instant)> {
         *self.last_at_limit.lock()
     }
 
-    /// Delay before the next accept. Only admitted connections add to it: refused ones must not delay others.
+    /// Returns the delay before the next accept. Only admitted connections count, so rejected ones cannot delay others.
     pub(crate) fn accept_delay(&self, now: Instant) -> Duration {
         self.accept_limit.lock().wait(now)
     }
@@ -182,25 +184,25 @@ impl ConnectionLimiter {
         })
     }
 
-    /// Admits a stream that has no socket of its own, such as that of a BOSH session. It counts like a connection.
+    /// Admits a stream without a socket of its own, such as a BOSH session, and counts it as a connection.
     ///
     /// # Errors
-    /// If the address or the server has reached a limit.
+    /// Fails if the IP address or the node has reached a limit.
     pub fn admit_stream(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
         let now = tokio::time::Instant::now().into_std();
         let admitted = self.reserve().and_then(|slot| slot.admit(address, now));
         admitted.inspect_err(|refusal| self.refuse(address, *refusal, now))
     }
 
-    /// Counts a refusal and logs it, at most once a minute for each address. The administrator knows which
-    /// networks are blocked.
+    /// Counts a rejection and logs it, at most once a minute per IP address. Blocked networks are not logged, since the
+    /// administrator already knows about them.
     pub(crate) fn refuse(&self, address: IpAddr, refusal: Refusal, now: Instant) {
         base::metrics::CONNECTIONS_REFUSED.with(refusal.label()).increment();
         if refusal == Refusal::Address {
             *self.last_at_limit.lock() = Some((address, now));
         }
         if refusal != Refusal::Blocked && self.should_log_refusal(client_network(address), now) {
-            tracing::warn!(target: "transport", %address, "connection refused: {refusal}");
+            tracing::warn!(target: "transport", %address, "connection rejected: {refusal}");
         }
     }
 
@@ -209,7 +211,8 @@ impl ConnectionLimiter {
         is_due && self.logged.lock().try_spend(now, 1).is_ok()
     }
 
-    /// Counts an admitted connection. Returns its part of the share of its address, unless its network has no limits.
+    /// Applies the per-IP limits and charges the global accept rate. Returns the per-IP permit, or `None` if the
+    /// network is exempt.
     fn admit(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, Refusal> {
         let client = self.count_client(address, now)?;
         self.accept_limit.lock().spend(now, 1);
@@ -224,13 +227,15 @@ impl ConnectionLimiter {
         if settings.unlimited.iter().any(|network| network.contains(address)) {
             return Ok(None);
         }
+
         let client = client_network(address);
         let users = self.known_users.used_by(&client);
         let spent = self
             .client_rates
             .try_spend(&client, client_rate(&settings, users), now, 1);
         spent.map_err(|_| Refusal::Rate)?;
-        // The share depends on the address, so the budget cannot check it.
+
+        // The quota varies by IP address, so the budget cannot enforce it.
         let permit = self.by_client.force(client, 1);
         if self.by_client.used_by(&client)
             > settings
@@ -252,7 +257,7 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Counts the connection for its address, unless that has reached one of its limits.
+    /// Turns the reservation into a permit, unless `address` is blocked or has reached a limit.
     pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, Refusal> {
         let client = self.limiter.admit(address, now)?;
         base::metrics::CONNECTIONS_ACCEPTED.increment();
@@ -270,7 +275,7 @@ impl Drop for Slot {
     }
 }
 
-/// Permit for one connection. Keep it as long as the connection; dropping it releases the slot.
+/// A permit to be held for the lifetime of a connection. Dropping it releases the slot.
 #[derive(Debug)]
 pub struct ConnectionPermit {
     slot: Slot,
@@ -279,8 +284,11 @@ pub struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// Notes that the connection has the session of a known user. As long as it lasts, its address may have more
-    /// connections, and open them faster. So the limits of an office grow with its people, and those of a flood do not.
+    /// Records that this connection carries the session of a known user, meaning neither a guest nor a self-registered
+    /// account.
+    ///
+    /// This raises the connection and rate limits for its IP address until the permit is dropped, so the limits scale
+    /// with the number of users in an office but not with a flood.
     pub fn count_known_user(&self) {
         if let Some(client) = &self.client {
             self.user
@@ -288,10 +296,10 @@ impl ConnectionPermit {
         }
     }
 
-    /// From now on, counts the connection for another address: that of the client behind an HTTP proxy.
+    /// Reassigns the connection to the IP address of the client behind an HTTP proxy.
     ///
     /// # Errors
-    /// If that address has reached a limit. The permit still counts for the address before.
+    /// Fails if `address` has reached a limit. The permit then stays charged to the previous IP address.
     pub fn set_client(&mut self, address: IpAddr) -> Result<(), Refusal> {
         let (limiter, now) = (&self.slot.limiter, tokio::time::Instant::now().into_std());
         let client = limiter.count_client(address, now);
@@ -304,7 +312,7 @@ fn accept_rate(settings: &ConnectionLimits) -> Rate {
     Rate::per_second(settings.accepts_per_second, settings.accept_burst)
 }
 
-/// Accept rate of one address with this number of known users.
+/// Returns the accept rate for an IP address with `users` known users.
 fn client_rate(settings: &ConnectionLimits, users: usize) -> Rate {
     let users = u32::try_from(users).unwrap_or(u32::MAX);
     let shares = (1 + users / USERS_PER_SHARE).min(ACCEPT_SHARES - 1);
@@ -317,7 +325,7 @@ fn client_rate(settings: &ConnectionLimits, users: usize) -> Rate {
     )
 }
 
-/// Lowers the connection limit to the process's limit of file descriptors, less the reserved ones.
+/// Caps the connection limit at the process's file descriptor limit, minus the reserve.
 fn within_descriptors(settings: ConnectionLimits) -> ConnectionLimits {
     let Ok((soft, _)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         return settings;
@@ -435,14 +443,14 @@ mod tests {
         }
         assert_eq!(limiter.accept_delay(now), Duration::ZERO);
         let _more = connect_at(&limiter, "198.51.100.2", now).unwrap();
-        assert!(limiter.accept_delay(now) > Duration::ZERO, "an admitted one does");
+        assert!(limiter.accept_delay(now) > Duration::ZERO, "admitted connections count toward the rate");
     }
 
     #[test]
     fn one_address_uses_only_its_share_of_the_accept_rate() {
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let now = Instant::now();
-        // Each connection is closed at once, so the limit on open connections is never reached.
+        // Each connection is closed immediately, so the open connection limit is never reached.
         let connect = |address| connect_at(&limiter, address, now).map(drop);
         let admitted = (0..10_000).map_while(|_| connect("198.51.100.1").ok()).count();
         assert!((1_000..1_100).contains(&admitted), "{admitted}");
@@ -450,14 +458,14 @@ mod tests {
         assert_eq!(limiter.accept_delay(now), Duration::ZERO, "others are not delayed");
         assert_eq!(connect("198.51.100.2"), Ok(()));
         let local = (0..3_000).filter(|_| connect("127.0.0.1").is_ok()).count();
-        assert_eq!(local, 3_000, "a network without limits has no share");
+        assert_eq!(local, 3_000, "unlimited networks have no rate quota");
     }
 
     #[test]
     fn an_office_of_web_clients_connects_within_two_seconds_and_a_flood_does_not() {
         const OFFICE: &str = "198.51.100.1";
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
-        // The test opens no sockets, so the descriptors of its process do not matter.
+        // The test opens no sockets, so lift the file descriptor cap.
         limiter.open.resize(UNLIMITED, UNLIMITED);
         let start = Instant::now();
         let arrive = |colleague| {
@@ -476,7 +484,7 @@ mod tests {
         };
         assert_eq!(flood("198.51.100.2", 1), 1_000);
         drop(office);
-        assert_eq!(flood(OFFICE, 2), 1_000, "its people have gone home");
+        assert_eq!(flood(OFFICE, 2), 1_000, "the limit drops back once the users disconnect");
     }
 
     #[test]

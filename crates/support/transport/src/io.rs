@@ -1,8 +1,7 @@
-//! A connection with or without TLS, optimised for reading and writing large batches.
+//! Plaintext and TLS connections, optimized for batched reads and writes.
 //!
-//! Sessions read with [`Io::poll_each`], which passes on all received bytes, and write with [`Io::send`], which
-//! provides
-//! a buffer for a whole batch. Both buffers belong to the thread: an idle connection has none.
+//! Sessions read with [`Io::poll_each`], which passes received bytes to a callback, and write with [`Io::send`], which
+//! lends out a buffer for a whole batch. Both buffers are thread-local, so idle connections hold none.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -17,17 +16,17 @@ use crate::plain::PlainStream;
 use crate::socket::Socket;
 use crate::tls::{TlsClientStream, TlsStream};
 
-/// Most bytes that are encrypted by one call of [`AsyncWrite`]: a full TLS record.
+/// Maximum number of bytes encrypted per [`AsyncWrite`] call: one full TLS record.
 const WRITE_BYTES: usize = 16 << 10;
 
-/// A connection with or without TLS.
+/// A plaintext or TLS connection.
 #[derive(Debug)]
 pub enum Io {
-    /// Without TLS.
+    /// An unencrypted connection.
     Plain(PlainStream),
-    /// With TLS, accepted by a listener.
+    /// An incoming TLS connection.
     Tls(Box<TlsStream>),
-    /// With TLS, to another server.
+    /// An outgoing TLS connection.
     TlsClient(Box<TlsClientStream>),
 }
 
@@ -44,11 +43,10 @@ impl From<Socket> for Io {
 }
 
 impl Io {
-    /// Passes all readable bytes to `take`, piece by piece, and returns their number. 0: the peer has closed its
-    /// direction.
+    /// Passes the available data to `take` in chunks and returns the number of bytes read, or 0 at EOF.
     ///
-    /// Stops when the socket is empty or `budget` (at least 1) is reached. A TLS record is never split, so one read may
-    /// exceed the budget.
+    /// Stops when the socket would block or `budget` bytes (at least 1) have been read. TLS records are never split, so
+    /// a read may exceed the budget.
     pub fn poll_each(
         &mut self,
         cx: &mut Context<'_>,
@@ -67,22 +65,21 @@ impl Io {
         self.poll_each(cx, budget, |bytes| into.extend_from_slice(bytes))
     }
 
-    /// [`Io::poll_fill`] as a future; cancel-safe.
+    /// Async version of [`Io::poll_fill`]. Cancel safe.
     ///
     /// # Errors
-    /// The error of the socket or of TLS. The connection cannot be used after it.
+    /// Returns any socket or TLS error, after which the connection is unusable.
     pub async fn fill(&mut self, into: &mut BytesMut, budget: usize) -> io::Result<usize> {
         poll_fn(|cx| self.poll_fill(cx, into, budget)).await
     }
 
-    /// Lets `render` fill a buffer, encrypts it if TLS is used, and writes as much as the socket accepts now.
+    /// Calls `render` to fill a buffer, encrypts it if needed, and writes as much as possible without blocking.
     ///
-    /// The rest is kept. While [`Io::pending`] is not 0, call [`Io::poll_drain`] and send nothing more: so a slow
-    /// reader
-    /// costs the memory of one batch at most.
+    /// The remainder is buffered. While [`Io::pending`] is nonzero, call [`Io::poll_drain`] instead of sending more.
+    /// This backpressure limits a slow reader to one batch of memory.
     ///
     /// # Errors
-    /// The error of the socket or of TLS. The connection cannot be used after it.
+    /// Returns any socket or TLS error, after which the connection is unusable.
     pub fn send(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         match self {
             Self::Plain(plain) => plain.send(render),
@@ -91,10 +88,10 @@ impl Io {
         }
     }
 
-    /// Like [`Io::send`], but writes nothing yet: the bytes go out with the next write.
+    /// Like [`Io::send`], but buffers the data until the next write.
     ///
     /// # Errors
-    /// TLS cannot encrypt any more. Never fails without TLS.
+    /// Fails if the TLS session can no longer encrypt. Never fails on a plaintext connection.
     pub fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         match self {
             Self::Plain(plain) => {
@@ -106,7 +103,7 @@ impl Io {
         }
     }
 
-    /// Bytes that the socket has not accepted yet; with TLS, encrypted ones.
+    /// Returns the number of bytes not yet written to the socket, measured after encryption.
     pub fn pending(&self) -> usize {
         match self {
             Self::Plain(plain) => plain.pending(),
@@ -115,7 +112,7 @@ impl Io {
         }
     }
 
-    /// Writes what is pending. Ready when the socket has accepted everything.
+    /// Flushes pending data, completing once the socket has accepted all of it.
     pub fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(plain) => plain.poll_drain(cx),
@@ -124,25 +121,25 @@ impl Io {
         }
     }
 
-    /// [`Io::poll_drain`] as a future; cancel-safe.
+    /// Async version of [`Io::poll_drain`]. Cancel safe.
     ///
     /// # Errors
-    /// The error of the socket or of TLS. The connection cannot be used after it.
+    /// Returns any socket or TLS error, after which the connection is unusable.
     pub async fn drain(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_drain(cx)).await
     }
 
-    /// Writes what is pending, sends TLS's `close_notify` and closes the sending direction. Reading stays possible.
+    /// Flushes pending data, sends `close_notify` if using TLS, and closes the write half. The read half stays open.
     ///
-    /// Waits while the peer does not read, so use a timeout.
+    /// This waits indefinitely if the remote end stops reading, so callers should apply a timeout.
     ///
     /// # Errors
-    /// The error of the socket or of TLS. The connection cannot be used after it.
+    /// Returns any socket or TLS error, after which the connection is unusable.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut *self).poll_shutdown(cx)).await
     }
 
-    /// The underlying socket, for its addresses and options.
+    /// Returns the underlying socket, for access to its addresses and options.
     pub fn socket(&self) -> &Socket {
         match self {
             Self::Plain(plain) => plain.socket(),
@@ -151,7 +148,7 @@ impl Io {
         }
     }
 
-    /// Whether the connection uses TLS.
+    /// Returns whether the connection uses TLS.
     pub fn is_encrypted(&self) -> bool {
         !matches!(self, Self::Plain(_))
     }

@@ -1,16 +1,13 @@
-//! Network connections: listeners, TLS, the PROXY protocol, limits on connections. Never knows a stanza.
+//! Network transport: listeners, TLS, the PROXY protocol and connection limits. This crate knows nothing about stanzas.
 //!
-//! ```text
-//! ConnectionLimiter ── limits on open connections, per address and per second
-//! Listener ─────────── accepts connections, reads a load balancer's header, returns Accepted { socket, peer, local,
-//! permit }
-//! Certificates ─────── certificates by domain; can be reloaded without closing connections
-//! TlsServer ────────── TLS handshake with a timeout, on a new socket or after STARTTLS
-//! TlsClient ────────── TLS handshake with another server, which must have a valid certificate
-//! Socket ───────────── a TCP socket, or one of a test's VirtualNetwork
-//! Io ───────────────── a connection with or without TLS, as sessions use it
-//! PublicUrl ────────── address of this server in links
-//! ```
+//! - `ConnectionLimiter` limits open connections and the accept rate, in total and per IP address.
+//! - `Listener` accepts connections, reads PROXY headers and yields an `Accepted` for each client.
+//! - `Certificates` holds certificates by domain and can be reloaded without dropping connections.
+//! - `TlsServer` performs incoming TLS handshakes with a timeout, on a new socket or after STARTTLS.
+//! - `TlsClient` performs outgoing TLS handshakes and verifies the remote server's certificate.
+//! - `Socket` is a TCP socket or, in tests, a socket on a `VirtualNetwork`.
+//! - `Io` is the plaintext or TLS connection used by sessions.
+//! - `PublicUrl` is the base URL for links to this server.
 
 mod connection_limiter;
 pub mod http_client;

@@ -1,33 +1,34 @@
-//! IP networks in CIDR notation (`192.0.2.0/24`), and the network that counts as one client.
+//! IP networks in CIDR notation, and grouping of IP addresses for per-client limits.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// A network, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
+/// An IP network, such as `10.0.0.0/8` or `2001:db8::/32`, or a single IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
     prefix: u8,
 }
 
-/// Error in the text of a network.
+/// An error parsing CIDR notation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
     /// The part before the slash is not an IP address.
-    #[error("`{0}` is not an IP address; write 192.0.2.0/24, 2001:db8::/32 or one address")]
+    #[error("`{0}` is not an IP address; expected a network such as 192.0.2.0/24 or 2001:db8::/32, or a single IP \
+         address")]
     Address(String),
-    /// The part after the slash is not a prefix length for this kind of address.
-    #[error("`/{0}` is not a prefix length; write /0 to /32 for IPv4, /0 to /128 for IPv6")]
+    /// The part after the slash is not a valid prefix length for the address family.
+    #[error("`/{0}` is not a prefix length; expected /0 to /32 for IPv4, or /0 to /128 for IPv6")]
     Prefix(String),
-    /// Bits after the prefix are set, so the intended network is unclear.
-    #[error("`{0}` has bits set behind its prefix; the network is `{1}`")]
+    /// Host bits are set, so the intended network is ambiguous.
+    #[error("`{0}` has host bits set; the network is `{1}`")]
     HostBits(String, Network),
 }
 
 impl Network {
-    /// Loopback addresses: `127.0.0.0/8` and `::1`.
+    /// Returns the loopback networks, `127.0.0.0/8` and `::1`.
     pub fn loopback() -> Vec<Self> {
         vec![
             Self {
@@ -41,7 +42,7 @@ impl Network {
         ]
     }
 
-    /// Its first and its last address.
+    /// Returns the range of IP addresses in this network.
     pub fn addresses(&self) -> RangeInclusive<IpAddr> {
         let prefix = u32::from(self.prefix);
         let last = match self.address {
@@ -55,7 +56,7 @@ impl Network {
         self.address..=last
     }
 
-    /// Whether `address` is in this network. An IPv4-mapped IPv6 address counts as IPv4.
+    /// Returns whether `address` is in this network. IPv4-mapped IPv6 addresses are treated as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.address.is_ipv4() == address.is_ipv4() && masked(address, self.prefix) == self.address
@@ -94,7 +95,8 @@ impl fmt::Display for Network {
     }
 }
 
-/// Network that counts as one client for limits: an IPv4 address, or the /64 that an IPv6 customer usually gets.
+/// Returns the key for per-client limits: an IPv4 address itself, or the IPv6 /64 that a subscriber is usually
+/// assigned.
 pub fn client_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         v4 @ IpAddr::V4(_) => v4,

@@ -1,4 +1,4 @@
-//! A connection without TLS, with the same interface as [`TlsStream`](crate::TlsStream).
+//! A plaintext connection with the same interface as [`TlsStream`](crate::TlsStream).
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
-/// A socket and the bytes that it has not accepted yet.
+/// A socket with a buffer for data that could not be written yet.
 #[derive(Debug)]
 pub struct PlainStream {
     socket: Socket,
@@ -30,7 +30,7 @@ impl PlainStream {
         &self.socket
     }
 
-    /// The plain socket, or `None` while bytes wait to be written.
+    /// Unwraps the socket, or returns `None` if there is unsent data.
     pub(crate) fn into_socket(self) -> Option<Socket> {
         self.unsent.is_empty().then_some(self.socket)
     }
@@ -60,7 +60,7 @@ impl PlainStream {
                 let bytes = buffer.filled();
                 take(bytes);
                 total += bytes.len();
-                // After a short read the socket is empty or closed; the next call notices which.
+                // A short read means the socket is drained or closed; the next call finds out which.
                 if bytes.len() < room {
                     break;
                 }
@@ -69,12 +69,12 @@ impl PlainStream {
         })
     }
 
-    /// Reads into the buffer of the caller, without a copy.
+    /// Reads directly into the caller's buffer.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.socket).poll_read(cx, into)
     }
 
-    /// Writes older bytes first, then these, without a copy. Returns how many of these the socket has accepted.
+    /// Flushes buffered data, then writes `slices` without copying. Returns the number of bytes written from `slices`.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         ready!(self.poll_drain(cx))?;
         Pin::new(&mut self.socket).poll_write_vectored(cx, slices)

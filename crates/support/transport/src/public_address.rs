@@ -1,9 +1,9 @@
-//! Public IP addresses. The owner of a domain chooses its DNS records, and must not lead this server to services that
-//! only this machine or its own network can reach.
+//! SSRF protection. A domain's owner controls its DNS records and must not be able to point this server at services on
+//! the local machine or network.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-/// Whether an address can belong to another machine on the internet (RFC 6890).
+/// Returns whether `ip` could belong to another machine on the public internet (RFC 6890).
 #[must_use]
 pub fn is_public(ip: IpAddr) -> bool {
     let ip = ip.to_canonical();
@@ -15,7 +15,7 @@ pub fn is_public(ip: IpAddr) -> bool {
 }
 
 fn is_global_v4(ip: Ipv4Addr) -> bool {
-    // "This network", multicast, reserved, networks of carriers (RFC 6598), protocol assignments, and benchmarks.
+    // "This network", multicast, reserved, carrier-grade NAT (RFC 6598), protocol assignments and benchmarking.
     let is_special = matches!(
         ip.octets(),
         [0 | 224..=255, ..] | [100, 64..=127, ..] | [192, 0, 0, _] | [198, 18 | 19, ..]
@@ -26,19 +26,19 @@ fn is_global_v4(ip: Ipv4Addr) -> bool {
 fn is_global_v6(ip: Ipv6Addr) -> bool {
     let embedded = |high: u16, low: u16| Ipv4Addr::from_bits((u32::from(high) << 16) | u32::from(low));
     match ip.segments() {
-        // NAT64 (RFC 6052) and 6to4 (RFC 3056) lead to the IPv4 address inside.
+        // NAT64 (RFC 6052) and 6to4 (RFC 3056) addresses route to the embedded IPv4 address.
         [0x64, 0xff9b, 0, 0, 0, 0, high, low] | [0x2002, high, low, ..] => is_global_v4(embedded(high, low)),
         [first, ..] => (0x2000..0x4000).contains(&first),
     }
 }
 
-/// Whether this machine has the address. The firewall in front of it would not see the connection.
+/// Returns whether `ip` is assigned to this machine, in which case a connection would bypass any external firewall.
 fn is_own(ip: IpAddr) -> bool {
     let any = match ip {
         IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
     };
-    // This sends nothing. The kernel only chooses the source address.
+    // Connecting a UDP socket sends nothing, but makes the kernel choose a source address.
     let source = UdpSocket::bind((any, 0)).and_then(|socket| socket.connect((ip, 1)).and(socket.local_addr()));
     source.is_ok_and(|source| source.ip() == ip)
 }

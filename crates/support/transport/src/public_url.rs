@@ -1,30 +1,29 @@
-//! The address at which browsers and chat clients reach this server by HTTP.
+//! The server's public base URL.
 
 use std::net::IpAddr;
 
 use arc_swap::ArcSwap;
 
-/// Port that a URL does not need to name.
+/// The default port, which is omitted from URLs.
 const HTTPS_PORT: u16 = 443;
-/// Name of the machine itself (RFC 6761 §6.3).
+/// The loopback hostname (RFC 6761 §6.3).
 const LOCALHOST: &str = "localhost";
 
-/// Address at which browsers and chat clients reach this server by HTTP, for links. It can change while the server
-/// runs.
+/// The base URL at which browsers and chat clients reach this server, used to build links. Can be changed at runtime.
 #[derive(Debug)]
 pub struct PublicUrl {
-    /// Empty: the domain and the port.
+    /// Explicitly configured URL. If empty, the URL is derived from the domain and `port`.
     configured: ArcSwap<String>,
-    /// Port of the listener with TLS.
+    /// Port of the HTTPS listener.
     port: u16,
-    /// Port of a listener without TLS that only this machine can reach.
+    /// Port of the loopback-only plaintext listener, if any.
     local_port: Option<u16>,
-    /// Whether only this machine can reach the listener with TLS.
+    /// Whether the HTTPS listener is loopback-only.
     is_loopback: bool,
 }
 
 impl PublicUrl {
-    /// Creates the address from the port of the listener with TLS; `None` if there is no such listener.
+    /// Creates a base URL for the HTTPS listener on `port`. Pass `None` if there is no such listener.
     #[must_use]
     pub fn new(port: Option<u16>) -> Self {
         Self {
@@ -35,52 +34,53 @@ impl PublicUrl {
         }
     }
 
-    /// Notes whether only this machine can reach the listener with TLS.
+    /// Sets whether the HTTPS listener is loopback-only.
     #[must_use]
     pub fn with_loopback(mut self, is_loopback: bool) -> Self {
         self.is_loopback = is_loopback;
         self
     }
 
-    /// Sets the port of a listener without TLS that only this machine can reach. Links that only this machine can open
-    /// then have the name `localhost` and no TLS: no authority certifies this name, so browsers would warn of the
-    /// certificate.
+    /// Sets the port of a loopback-only plaintext listener.
+    ///
+    /// Local-only links then use `http://localhost`. No CA issues certificates for that name, so HTTPS would trigger a
+    /// browser warning.
     #[must_use]
     pub fn with_local_port(mut self, port: Option<u16>) -> Self {
         self.local_port = port;
         self
     }
 
-    /// Sets the address, for example that of a proxy. Empty: the domain and the port of the listener.
+    /// Overrides the base URL, for example with a reverse proxy's. An empty string restores the default.
     pub fn set(&self, address: &str) {
         self.configured.store(address.trim_end_matches('/').to_owned().into());
     }
 
-    /// The address for a domain, without a slash at the end.
+    /// Returns the base URL for `domain`, without a trailing slash.
     #[must_use]
     pub fn of(&self, domain: &str) -> String {
         match self.local_port {
-            // The DNS records of the domain may be missing, or still point to another server.
+            // The domain's DNS records may be missing or may still point to a different server.
             Some(port) if self.is_local(domain) => format!("http://{LOCALHOST}:{port}"),
             _ => self.encrypted(domain),
         }
     }
 
-    /// Whether only this machine can open the address of this domain.
+    /// Returns whether the URL for `domain` is reachable only from this machine.
     #[must_use]
     pub fn is_local(&self, domain: &str) -> bool {
         self.configured.load().is_empty() && (domain == LOCALHOST || self.is_loopback)
     }
 
-    /// Same as [`PublicUrl::of`], but with TLS also for the domain `localhost`. A chat client with an encrypted stream
-    /// knows the certificate already, and may refuse an address without TLS.
+    /// Like [`PublicUrl::of`], but uses HTTPS even for `localhost`. A chat client on an encrypted stream has already
+    /// accepted the certificate and may reject plaintext URLs.
     #[must_use]
     pub fn encrypted(&self, domain: &str) -> String {
         let configured = self.configured.load();
         if !configured.is_empty() {
             return String::clone(&configured);
         }
-        // URLs have no other letters than those of ASCII (RFC 3986).
+        // URLs must be ASCII (RFC 3986).
         let domain = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
         match self.port {
             HTTPS_PORT => format!("https://{domain}"),
@@ -88,16 +88,16 @@ impl PublicUrl {
         }
     }
 
-    /// The address for a web page that has reached this server at the origin `page`: the configured one, or else that
-    /// origin. Its browser may not reach any other port, or may not trust the certificate there.
+    /// Returns the base URL for a web page loaded from the origin `page`: the configured URL if set, or else that
+    /// origin. The browser might be unable to reach any other port or to trust its certificate.
     #[must_use]
     pub fn for_page(&self, page: &str) -> String {
         let configured = self.configured.load();
         if configured.is_empty() { page } else { &configured }.to_owned()
     }
 
-    /// Same as [`PublicUrl::for_page`], for links that the page sends to other people. If they can reach this server from
-    /// other machines, they do not get a loopback address, such as the end of a tunnel.
+    /// Like [`PublicUrl::for_page`], but for links shared with other users. If the server is externally reachable, a
+    /// loopback origin such as a tunnel endpoint is replaced with the public URL.
     #[must_use]
     pub fn shared_by_page(&self, page: &str, domain: &str) -> String {
         if has_loopback_host(page) && !self.is_local(domain) {

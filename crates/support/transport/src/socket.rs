@@ -1,4 +1,4 @@
-//! Sockets of the operating system or of a virtual network. They are enums, so TCP needs no allocation or virtual call.
+//! Sockets backed by the OS or by a virtual network. Enum dispatch spares TCP an allocation and virtual calls.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -14,9 +14,9 @@ use crate::virtual_network::{VirtualListener, VirtualSocket, installed_network};
 /// A connected socket. Its methods behave and fail like those of [`TcpStream`].
 #[derive(Debug)]
 pub enum Socket {
-    /// A socket of the operating system.
+    /// An OS socket.
     Tcp(TcpStream),
-    /// A socket of a virtual network.
+    /// A simulated socket, used in tests.
     Virtual(Box<dyn VirtualSocket>),
 }
 
@@ -29,7 +29,7 @@ impl Socket {
         }
     }
 
-    /// The kernel's socket, for setting options.
+    /// Returns the OS socket for setting options, or `None` for a virtual socket.
     pub fn as_tcp(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(socket) => Some(socket),
@@ -42,7 +42,7 @@ impl Socket {
         self.as_tcp().map_or(Ok(()), |socket| socket.set_nodelay(nodelay))
     }
 
-    /// The local address.
+    /// Returns the local socket address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Tcp(socket) => socket.local_addr(),
@@ -50,7 +50,7 @@ impl Socket {
         }
     }
 
-    /// Writes without waiting.
+    /// Writes as much as possible without blocking.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(socket) => socket.try_write(bytes),
@@ -58,7 +58,7 @@ impl Socket {
         }
     }
 
-    /// Reads without consuming. Unsupported on a virtual socket.
+    /// Reads data without consuming it. Not supported on virtual sockets.
     pub async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let socket = self.as_tcp().ok_or(io::ErrorKind::Unsupported)?;
         socket.peek(buffer).await
@@ -121,14 +121,14 @@ impl AsyncWrite for Socket {
 /// A listening socket. Its methods behave and fail like those of [`TcpListener`].
 #[derive(Debug)]
 pub enum ListenSocket {
-    /// A socket of the operating system.
+    /// An OS socket.
     Tcp(TcpListener),
-    /// A socket of a virtual network.
+    /// A simulated socket, used in tests.
     Virtual(Arc<dyn VirtualListener>),
 }
 
 impl ListenSocket {
-    /// Returns the next connection and its peer's address; cancel-safe.
+    /// Returns the next connection and its remote socket address. Cancel safe.
     pub async fn accept(&self) -> io::Result<(Socket, SocketAddr)> {
         match self {
             Self::Tcp(listener) => {
@@ -139,7 +139,7 @@ impl ListenSocket {
         }
     }
 
-    /// The bound address.
+    /// Returns the bound socket address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Tcp(listener) => listener.local_addr(),

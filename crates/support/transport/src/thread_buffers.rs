@@ -1,18 +1,18 @@
-//! Read and write buffers that belong to the thread, so that an idle connection has none.
+//! Thread-local read and write buffers, which spare idle connections from holding their own.
 
 use std::cell::Cell;
 
-/// Size of the read buffer: more than three full TLS records, so that few records are split.
+/// Read buffer size. It holds more than three full TLS records, so few records are split across reads.
 const READ_BYTES: usize = 64 << 10;
-/// Largest buffer kept after use; larger ones are freed.
+/// Buffers that grow beyond this size are freed after use.
 const KEPT_BYTES: usize = 256 << 10;
 
-/// Buffers for writing.
+/// Scratch space for an outgoing batch.
 #[derive(Default)]
 pub(crate) struct Outgoing {
     /// Bytes to send, before encryption.
     pub(crate) plain: Vec<u8>,
-    /// Encrypted bytes. Its length is capacity only; `TlsStream::encrypt` returns how much is filled.
+    /// Ciphertext. Only the prefix whose length `TlsStream::encrypt` returns is valid.
     pub(crate) encrypted: Vec<u8>,
 }
 
@@ -21,7 +21,7 @@ thread_local! {
     static OUTGOING: Cell<Option<Box<Outgoing>>> = const { Cell::new(None) };
 }
 
-/// Calls `work` with the thread's read buffer. A nested call gets a new buffer: slower, but correct.
+/// Calls `work` with this thread's read buffer. Nested calls are safe, but allocate a new buffer.
 pub(crate) fn incoming<R>(work: impl FnOnce(&mut [u8]) -> R) -> R {
     let mut buffer = INCOMING.take().unwrap_or_else(|| vec![0; READ_BYTES].into());
     let result = work(&mut buffer);
@@ -29,7 +29,7 @@ pub(crate) fn incoming<R>(work: impl FnOnce(&mut [u8]) -> R) -> R {
     result
 }
 
-/// Calls `work` with the thread's write buffers; nested calls as in [`incoming`].
+/// Calls `work` with this thread's write buffers. Nested calls behave as in [`incoming`].
 pub(crate) fn outgoing<R>(work: impl FnOnce(&mut Outgoing) -> R) -> R {
     let mut buffers = OUTGOING.take().unwrap_or_default();
     let result = work(&mut buffers);

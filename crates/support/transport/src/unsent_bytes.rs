@@ -1,20 +1,20 @@
-//! Limit for the bytes that the kernel keeps for a peer that does not read.
+//! Limits kernel send buffering for slow readers.
 
 use crate::socket::Socket;
 
-/// Bytes that the kernel keeps for a connection without having sent them.
+/// Maximum amount of unsent data that the kernel buffers per connection.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 64 * 1024;
 
-/// Lets the kernel take only 64 KiB more than the peer is ready to receive (`TCP_NOTSENT_LOWAT`). Sent bytes that are
-/// not acknowledged yet do not count, so a fast peer stays fast.
+/// Limits the kernel to 64 KiB of unsent data on this socket (`TCP_NOTSENT_LOWAT`). Data in flight does not count, so
+/// fast receivers are unaffected.
 ///
-/// By default Linux takes 4 MiB for each connection. A few hundred such connections use all of its memory for TCP, and
-/// then all connections of the machine stall. Use this where one user can have that many.
+/// By default, Linux buffers up to 4 MiB per connection. A few hundred slow readers can then exhaust its TCP memory and
+/// stall every connection on the machine. Use this wherever a single user can open that many.
 #[cfg(target_os = "linux")]
 pub fn limit_unsent_bytes(socket: &Socket) {
     let Some(socket) = socket.as_tcp() else { return };
-    // Fails only on a dead connection, or with an old kernel. Without the option, the connection only uses more memory.
+    // This fails only on a dead connection or an old kernel, and merely costs memory if it does.
     let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
 

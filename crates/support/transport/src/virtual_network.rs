@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::socket::Socket;
 
-/// A pending operation of a virtual network.
+/// The future returned by virtual network operations.
 pub type IoFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 /// A replacement for the operating system's TCP stack.
@@ -19,26 +19,26 @@ pub trait VirtualNetwork: Send + Sync {
     /// Listens until the listener is dropped. Port 0 selects a free port.
     fn listen(&self, address: SocketAddr) -> io::Result<Arc<dyn VirtualListener>>;
 
-    /// Connects to a listener. The cluster takes `ConnectionRefused` as proof that a node is dead, so a partition must
-    /// cause a timeout or another error.
+    /// Connects to a listener. The cluster treats `ConnectionRefused` as proof that a node is dead, so a network
+    /// partition must cause a timeout or a different error.
     fn connect(&self, address: SocketAddr) -> IoFuture<'_, Socket>;
 }
 
-/// A listener of a [`VirtualNetwork`].
+/// A listening socket on a [`VirtualNetwork`].
 pub trait VirtualListener: Debug + Send + Sync {
-    /// Returns the next connection and its peer's address. Must be cancel-safe.
+    /// Returns the next connection and its remote socket address. Must be cancel safe.
     fn accept(&self) -> IoFuture<'_, (Socket, SocketAddr)>;
 
-    /// The bound address.
+    /// Returns the bound socket address.
     fn local_addr(&self) -> SocketAddr;
 }
 
-/// A connection of a [`VirtualNetwork`]. As with TCP, writes must arrive without a flush.
+/// A connection on a [`VirtualNetwork`]. As with TCP, writes must be delivered without an explicit flush.
 pub trait VirtualSocket: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
-    /// Writes without waiting, or fails with `WouldBlock`.
+    /// Writes without blocking, or fails with `WouldBlock`.
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
 
-    /// The local address.
+    /// Returns the local socket address.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
@@ -51,7 +51,7 @@ pub fn substitute_network(network: Option<Arc<dyn VirtualNetwork>>) {
     SUBSTITUTE.set(network);
 }
 
-/// This thread's virtual network. Always `None` in production.
+/// Returns this thread's virtual network, which is always `None` in production.
 pub fn installed_network() -> Option<Arc<dyn VirtualNetwork>> {
     SUBSTITUTE.with_borrow(Clone::clone)
 }

@@ -1,4 +1,4 @@
-//! Bytes that a socket has not accepted yet.
+//! Overflow buffering for writes that would block.
 
 use std::io;
 use std::pin::Pin;
@@ -8,10 +8,11 @@ use tokio::io::AsyncWrite;
 
 use crate::socket::Socket;
 
-/// Unsent bytes. Almost always empty, and then without allocated memory.
+/// Data waiting to be written to a socket. The buffer is almost always empty, in which case it holds no allocation.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffer {
     bytes: Vec<u8>,
+    /// Length of the prefix of `bytes` that has already been written.
     sent: usize,
 }
 
@@ -28,13 +29,12 @@ impl WriteBuffer {
         &self.bytes[self.sent..]
     }
 
-    /// Appends bytes without writing.
+    /// Buffers `bytes` without writing to the socket.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Writes older bytes first, then these, as far as the socket accepts them now, and keeps the rest. One system
-    /// call.
+    /// Writes any buffered data followed by `bytes`, coalesced into one write, and buffers whatever would block.
     pub(crate) fn send(&mut self, socket: &Socket, bytes: &[u8]) -> io::Result<()> {
         if self.is_empty() {
             let written = write(socket, bytes)?;
@@ -62,7 +62,7 @@ impl WriteBuffer {
     }
 }
 
-/// Writes as much as the socket accepts now and returns the number of bytes.
+/// Writes as much as possible without blocking and returns the number of bytes written.
 fn write(socket: &Socket, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {

@@ -1,5 +1,7 @@
-//! Regular work of the server. A [`Job`] is a name, a period and a function. The crate of its subject declares it, and
-//! the one [`Runner`] runs all of them, logs their results, and keeps the last one for the console.
+//! Scheduled jobs.
+//!
+//! A [`Job`] is a named periodic function, declared by the crate that owns the work. A single [`Runner`] runs all jobs,
+//! logs their results and keeps each job's latest result for the admin console.
 
 mod runner;
 
@@ -14,16 +16,15 @@ use i18n::{StaticText, Text};
 
 pub use runner::{LastRun, Report, Runner};
 
-/// A minute, for periods.
+/// One minute, for use in job periods.
 pub const MINUTE: Duration = Duration::from_secs(60);
-/// An hour, for periods.
+/// One hour, for use in job periods.
 pub const HOUR: Duration = Duration::from_secs(3600);
 
-/// The result of one run. With `?`, any error becomes its failure.
+/// The result of a single run. The error is boxed so that jobs can use `?` on any error type.
 pub type Outcome = Result<Done, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Work that is repeated. It runs when the server has started, and then after each period. In a cluster, only the senior
-/// server runs it.
+/// A periodic task. By default it runs at startup and then once per period, and in a cluster only on the leader.
 pub struct Job {
     name: StaticText,
     period: Duration,
@@ -35,7 +36,7 @@ pub struct Job {
     is_cancellable: bool,
 }
 
-/// What a run has done.
+/// The outcome of a successful run.
 #[derive(Debug, Default)]
 pub struct Done {
     summary: Option<Text>,
@@ -44,7 +45,8 @@ pub struct Done {
 }
 
 impl Job {
-    /// A job that calls `run` with a clone of `context`. Its name is an imperative, such as "Delete expired files".
+    /// Creates a job that calls `run` with a clone of `context`. `name` should be imperative, such as "Delete expired
+    /// files".
     pub fn new<C, F>(name: StaticText, period: Duration, context: C, run: fn(C) -> F) -> Self
     where
         C: Clone + Send + 'static,
@@ -62,17 +64,17 @@ impl Job {
         }
     }
 
-    /// What the job does, as the console shows it.
+    /// Returns the name shown in the admin console.
     pub fn name(&self) -> StaticText {
         self.name
     }
 
-    /// Does the work once.
+    /// Runs the job once, regardless of its schedule.
     pub fn run_once(&self) -> BoxFuture<'static, Outcome> {
         (self.run)()
     }
 
-    /// Lets each server of a cluster run the job for itself.
+    /// Runs the job on every node instead of only on the leader.
     #[must_use]
     pub fn on_every_server(self) -> Self {
         Self {
@@ -81,7 +83,7 @@ impl Job {
         }
     }
 
-    /// Also runs the job after each of these events, at most twice a second.
+    /// Also runs the job whenever `events` yields an item, at most twice a second.
     #[must_use]
     pub fn woken_by(self, events: impl Stream + Send + 'static) -> Self {
         Self {
@@ -90,7 +92,7 @@ impl Job {
         }
     }
 
-    /// Lets one period pass before the first run.
+    /// Delays the first run by one period.
     #[must_use]
     pub fn not_at_start(self) -> Self {
         Self {
@@ -99,19 +101,19 @@ impl Job {
         }
     }
 
-    /// Sets the time from the start of the server to the first run.
+    /// Sets the delay between startup and the first run.
     #[must_use]
     pub fn first_after(self, first_delay: Duration) -> Self {
         Self { first_delay, ..self }
     }
 
-    /// Sets the time from a failure to the next run. By default, it is the period.
+    /// Sets the delay before a failed run is retried. Defaults to the period.
     #[must_use]
     pub fn retrying_after(self, retry_delay: Duration) -> Self {
         Self { retry_delay, ..self }
     }
 
-    /// Lets a run end by itself when the server stops. By default, it is cancelled.
+    /// Lets a run in progress finish on shutdown instead of canceling it.
     #[must_use]
     pub fn never_cancelled(self) -> Self {
         Self {
@@ -122,13 +124,13 @@ impl Job {
 }
 
 impl Done {
-    /// The run has worked, and there is nothing to tell.
+    /// Reports success without a summary.
     #[must_use]
     pub fn quietly() -> Self {
         Self::default()
     }
 
-    /// The run has changed something. The summary is logged, and shown in the console.
+    /// Reports that the run changed something. `summary` is logged and shown in the admin console.
     #[must_use]
     pub fn saying(summary: Text) -> Self {
         Self {
@@ -137,7 +139,7 @@ impl Done {
         }
     }
 
-    /// The run has deleted this number of things.
+    /// Reports the number of items deleted, unless it is zero.
     #[must_use]
     pub fn deleted(count: u64) -> Self {
         match count {
@@ -146,7 +148,7 @@ impl Done {
         }
     }
 
-    /// The job is turned off, or not due. The result of its last real run stays, unless that is a failure.
+    /// Reports that the job is disabled or not yet due. The previous result is kept unless it was a failure.
     #[must_use]
     pub fn skipped() -> Self {
         Self {
@@ -155,7 +157,7 @@ impl Done {
         }
     }
 
-    /// Sets the time until the next run, instead of the period.
+    /// Schedules the next run after `delay` instead of the usual period.
     #[must_use]
     pub fn again_in(self, delay: Duration) -> Self {
         Self {

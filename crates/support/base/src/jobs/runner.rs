@@ -1,4 +1,4 @@
-//! The runner of all jobs.
+//! The job scheduler.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,40 +11,41 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::jobs::{Job, Outcome};
 
-/// Shortest time between two runs for events. Strangers can cause many events.
+/// Minimum delay before an event triggers another run, since untrusted parties can generate many events.
 const EVENT_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs jobs, and keeps their last results. Clones share them.
+/// Runs jobs and records their latest results. Clones share the results.
 #[derive(Clone, Default)]
 pub struct Runner {
     reports: Arc<Mutex<Vec<Report>>>,
 }
 
-/// A job on this server.
+/// The status of a job on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Its name.
+    /// Name shown in the admin console and in logs.
     pub name: StaticText,
-    /// Usual time between two runs.
+    /// Default interval between runs.
     pub period: Duration,
-    /// Whether each server of a cluster runs it, and not only the senior one.
+    /// Whether the job runs on every node rather than only on the leader.
     pub is_on_every_server: bool,
-    /// `None` if it has not run here since the start.
+    /// `None` if the job has not run on this node since startup.
     pub last: Option<LastRun>,
 }
 
-/// The last run of a job.
+/// A job's most recent run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LastRun {
-    /// Its end.
+    /// Completion time.
     pub at: Timestamp,
-    /// Its summary, if it had one; or the reason why it has failed.
+    /// An optional summary on success, or the error message on failure.
     pub result: Result<Option<Text>, Text>,
 }
 
 impl Runner {
-    /// Starts a task for each job. It ends with `stop`. `is_senior` tells whether this server runs the jobs that one
-    /// server runs for all.
+    /// Spawns one task per job, each running until `stop` is canceled.
+    ///
+    /// Leader-only jobs check `is_senior` before each run.
     pub fn start(
         &self,
         jobs: Vec<Job>,
@@ -70,7 +71,7 @@ impl Runner {
         }
     }
 
-    /// All jobs, in the order in which they were started.
+    /// Returns the status of all jobs, in the order they were started.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.reports.lock().clone()
@@ -89,6 +90,7 @@ impl Runner {
                 () = sleep(delay) => {}
                 Some(()) = event => {}
             }
+
             delay = job.period;
             if job.is_on_every_server || is_senior() {
                 let run = job.run_once();
@@ -106,7 +108,7 @@ impl Runner {
         }
     }
 
-    /// Keeps a result, and logs it. A failure is logged only once, until the result changes.
+    /// Stores and logs a result. Consecutive identical failures are logged only once.
     fn record(&self, index: usize, outcome: Outcome) {
         let mut reports = self.reports.lock();
         let Report { name, last, .. } = &mut reports[index];
@@ -116,10 +118,11 @@ impl Runner {
             Ok(done) => Ok(done.summary),
             Err(error) => Err(error.downcast::<Text>().map_or_else(Text::untranslated, |text| *text)),
         };
+
         let is_new = last.as_ref().is_none_or(|last| last.result != result);
         match &result {
             Ok(Some(summary)) => tracing::info!(job = name.0, "{summary}"),
-            Err(error) if is_new => tracing::warn!(job = name.0, %error, "a job has failed; it is tried again"),
+            Err(error) if is_new => tracing::warn!(job = name.0, %error, "job failed; will retry"),
             Ok(None) | Err(_) => {}
         }
         *last = Some(LastRun {
@@ -141,7 +144,7 @@ mod tests {
     use super::*;
     use crate::jobs::{Done, HOUR, MINUTE};
 
-    /// A runner with one job, which has given outcomes, and takes a second for each.
+    /// A runner with a single job that returns scripted outcomes and takes one second per run.
     #[derive(Clone, Default)]
     struct Fixture {
         runner: Runner,
@@ -175,7 +178,7 @@ mod tests {
             fixture
         }
 
-        /// Lets time pass. Returns the seconds after which runs have ended.
+        /// Advances the clock and returns the offsets, in seconds, at which runs finished.
         async fn runs_within(&self, time: Duration) -> Vec<u64> {
             let began = Instant::now();
             sleep(time).await;

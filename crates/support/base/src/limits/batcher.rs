@@ -1,4 +1,4 @@
-//! Small writes that nobody waits for. They are collected, and one task writes them together.
+//! Batching of small fire-and-forget writes, with at most one writer task at a time.
 
 use std::{mem, sync::Arc};
 
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::limits::{Limit, limit::Meter};
 
-/// Items that wait for a write. Clones share them. No task runs while nothing waits.
+/// A bounded buffer of pending writes. Clones share the buffer, and no task runs while it is idle.
 ///
 /// ```
 /// # use tokio::time::{Duration, sleep};
@@ -25,8 +25,8 @@ use crate::limits::{Limit, limit::Meter};
 /// ```
 pub struct Batcher<T>(Arc<Shared<T>>);
 
-/// The batches for the one task that writes. Each has all items that were added since the one before.
-#[must_use = "nothing is written unless a task takes the batches"]
+/// The writer task's iterator over batches. Each batch holds all items added since the previous one.
+#[must_use = "nothing is written unless a task consumes the batches"]
 pub struct Batches<T>(Option<Arc<Shared<T>>>);
 
 struct Shared<T> {
@@ -42,7 +42,7 @@ struct Waiting<T> {
 }
 
 impl<T> Batcher<T> {
-    /// Creates a batcher that takes items until their sizes add up to `capacity`. The last one may exceed that.
+    /// Creates a batcher that accepts items until their total size reaches `capacity`. The last item may overshoot it.
     #[must_use]
     pub fn new(limit: &Limit, capacity: usize) -> Self {
         Self(Arc::new(Shared {
@@ -56,9 +56,11 @@ impl<T> Batcher<T> {
         }))
     }
 
-    /// Adds an item of this size, in the unit of the limit. If too much waits, it is dropped and counted as a refusal.
-    /// Returns the batches if no task writes yet: the caller then has to start one.
-    #[must_use = "nothing is written unless a task takes the batches"]
+    /// Queues an item whose `size` is given in the limit's unit. If the buffer is full, the item is dropped and counted
+    /// as a rejection.
+    ///
+    /// Returns `Some` if no writer is running, in which case the caller must spawn one to consume the batches.
+    #[must_use = "nothing is written unless a task consumes the batches"]
     pub fn add(&self, item: T, size: usize) -> Option<Batches<T>> {
         let mut waiting = self.0.waiting.lock();
         if waiting.size < self.0.capacity {
@@ -74,7 +76,7 @@ impl<T> Batcher<T> {
 }
 
 impl<T> Batches<T> {
-    /// Whether nothing waits now.
+    /// Returns whether the buffer is currently empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         (self.0.as_ref()).is_none_or(|shared| shared.waiting.lock().items.is_empty())
@@ -84,7 +86,7 @@ impl<T> Batches<T> {
 impl<T> Iterator for Batches<T> {
     type Item = Vec<T>;
 
-    /// Takes all items. If there are none, the batches end, and the next item begins new ones.
+    /// Takes all pending items. If there are none, the iterator ends and the next item starts a new writer.
     fn next(&mut self) -> Option<Vec<T>> {
         let shared = self.0.as_ref()?;
         let mut waiting = shared.waiting.lock();
@@ -100,7 +102,7 @@ impl<T> Iterator for Batches<T> {
 }
 
 impl<T> Drop for Batches<T> {
-    /// Lets the next item start a task, if this one has ended early.
+    /// Lets the next item start a new writer if this one exited early.
     fn drop(&mut self) {
         if let Some(shared) = &self.0 {
             shared.waiting.lock().has_writer = false;
@@ -126,11 +128,11 @@ mod tests {
         let mut batches = batcher.add('a', 1).unwrap();
         assert!(batcher.add('b', 1).is_none());
         assert_eq!(batches.next(), Some(vec!['a', 'b']));
-        assert!(batcher.add('c', 1).is_none(), "the writer has not ended yet");
+        assert!(batcher.add('c', 1).is_none(), "the first writer is still running");
         assert_eq!([batches.next(), batches.next()], [Some(vec!['c']), None]);
         let _later = batcher.add('d', 1).unwrap();
         drop(batches);
-        assert!(batcher.add('e', 1).is_none(), "the later writer runs");
+        assert!(batcher.add('e', 1).is_none(), "the second writer is still running");
     }
 
     #[test]

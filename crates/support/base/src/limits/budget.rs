@@ -1,4 +1,4 @@
-//! A total of which nobody can take more than a share.
+//! A fair, weighted semaphore with per-key quotas.
 
 use std::{collections::HashMap, fmt, hash::Hash, sync::Arc};
 
@@ -7,35 +7,36 @@ use tokio::sync::Notify;
 
 use crate::limits::{Limit, limit::Meter};
 
-/// Size of a total or a share that is not limited.
+/// Disables the bound when passed as a total or quota.
 pub const UNLIMITED: usize = usize::MAX;
 
-/// A total, and a share of it for each key. Clones share it. With the key `()` it is a plain semaphore.
+/// A total capacity with a quota for each key. Clones share the capacity. With `()` as the key, this is a plain
+/// semaphore.
 ///
-/// Those who wait are served in their order, and their keys take turns. So a key with many waiting requests delays
-/// another key by one request. A key takes memory only while it has a permit or waits.
+/// Waiters are served FIFO within a key and round-robin across keys, so a key with a long backlog delays other keys by
+/// only one request. A key uses memory only while it holds a permit or is waiting.
 pub struct Budget<K: Eq + Hash>(Arc<Shared<K>>);
 
-/// Part of a [`Budget`]. Dropping it gives it back.
-#[must_use = "the amount is given back when this is dropped"]
+/// Capacity acquired from a [`Budget`], released on drop.
+#[must_use = "the capacity is released when the permit is dropped"]
 pub struct Permit<K: Eq + Hash> {
     budget: Arc<Shared<K>>,
     key: K,
     amount: usize,
 }
 
-/// The bound that an amount would exceed.
+/// The bound that a request would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Full {
-    /// The share of the key.
+    /// The per-key quota.
     Share,
-    /// The total.
+    /// The capacity shared by all keys.
     Total,
 }
 
 struct Shared<K> {
     state: Mutex<State<K>>,
-    /// Requests that wait for the total: at most one of each key.
+    /// Requests waiting for total capacity, at most one per key.
     queue: Queue,
     meter: Meter,
 }
@@ -49,23 +50,23 @@ struct State<K> {
     keys: HashMap<K, Usage>,
 }
 
-/// Usage of one key.
+/// Per-key accounting.
 #[derive(Default)]
 struct Usage {
     used: usize,
-    /// Number of its requests that wait, and their queue.
+    /// Number of requests in `queue`.
     waiting: usize,
     queue: Option<Arc<Queue>>,
 }
 
-/// Requests in their order. Only the first one waits for a release.
+/// A FIFO wait queue, built on Tokio's fair mutex. Only the request holding the mutex waits for a release.
 #[derive(Default)]
 struct Queue {
     first: tokio::sync::Mutex<()>,
     released: Notify,
 }
 
-/// A request that waits. Dropping it takes it out of the counts.
+/// Guard that counts a request as waiting until it completes or is canceled.
 struct Waiter<'a, K: Eq + Hash> {
     budget: &'a Shared<K>,
     key: &'a K,
@@ -73,7 +74,7 @@ struct Waiter<'a, K: Eq + Hash> {
 }
 
 impl<K: Eq + Hash + Clone> Budget<K> {
-    /// Creates a budget with this total, of which one key may have `share`. Either may be [`UNLIMITED`].
+    /// Creates a budget with capacity `total`, of which each key may hold up to `share`. Either may be [`UNLIMITED`].
     #[must_use]
     pub fn new(limit: &Limit, total: usize, share: usize) -> Self {
         Self(Arc::new(Shared {
@@ -89,7 +90,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
         }))
     }
 
-    /// Changes the total and the share. Permits stay valid, even if they exceed the new ones.
+    /// Changes the total and the quota. Existing permits stay valid even if they exceed the new bounds.
     pub fn resize(&self, total: usize, share: usize) {
         let mut state = self.0.state.lock();
         if (state.total, state.share) == (total, share) {
@@ -102,41 +103,43 @@ impl<K: Eq + Hash + Clone> Budget<K> {
         }
     }
 
-    /// Takes an amount if it is free now, and nobody waits for it.
+    /// Acquires `amount` if it is available immediately and no request is queued ahead.
     ///
     /// # Errors
-    /// The bound that has no room. The refusal is counted.
+    /// Returns the exhausted bound and counts a rejection.
     pub fn try_take(&self, key: K, amount: usize) -> Result<Permit<K>, Full> {
         let mut permit = self.permit(key);
         permit.try_grow(amount)?;
         Ok(permit)
     }
 
-    /// Waits until an amount is free, and takes it. A wait is counted as a refusal. An amount that is larger than the
-    /// share or the total gets all of it. The future can be dropped at any time.
+    /// Acquires `amount`, waiting until it is available. Having to wait counts as a rejection.
+    ///
+    /// An amount that exceeds the quota or the total is clamped to it. This method is cancel safe.
     pub async fn take(&self, key: K, amount: usize) -> Permit<K> {
         let mut permit = self.permit(key);
         if permit.try_grow(amount).is_err() {
-            // In a box, because few requests wait, and all futures would be larger.
+            // Boxed so that the rare slow path does not enlarge every caller's future.
             permit.amount = Box::pin(self.0.wait(&permit.key, amount)).await;
         }
         permit
     }
 
-    /// Takes an amount even if it is not free: for something that must not be refused, but leaves less for others.
+    /// Acquires `amount` even if that exceeds the bounds, for work that must not be rejected but should still be
+    /// accounted for.
     pub fn force(&self, key: K, amount: usize) -> Permit<K> {
         let mut permit = self.permit(key);
         permit.set(amount);
         permit
     }
 
-    /// Amount of all permits.
+    /// Returns the amount held by all permits.
     #[must_use]
     pub fn used(&self) -> usize {
         self.0.state.lock().used
     }
 
-    /// Amount of the permits of one key.
+    /// Returns the amount held by the permits for `key`.
     #[must_use]
     pub fn used_by(&self, key: &K) -> usize {
         self.0.state.lock().used_by(key)
@@ -152,21 +155,21 @@ impl<K: Eq + Hash + Clone> Budget<K> {
 }
 
 impl<K: Eq + Hash + Clone> Permit<K> {
-    /// The amount that it holds.
+    /// Returns the amount held, in the limit's unit.
     #[must_use]
     pub fn amount(&self) -> usize {
         self.amount
     }
 
-    /// The key that it counts for.
+    /// Returns the key that this permit is charged to.
     pub fn key(&self) -> &K {
         &self.key
     }
 
-    /// Takes more.
+    /// Acquires additional capacity without waiting.
     ///
     /// # Errors
-    /// As [`Budget::try_take`]. The permit keeps what it had.
+    /// Fails like [`Budget::try_take`], leaving the permit unchanged.
     pub fn try_grow(&mut self, more: usize) -> Result<(), Full> {
         let mut state = self.budget.state.lock();
         if let Err(full) = state.check(&self.key, more) {
@@ -178,7 +181,7 @@ impl<K: Eq + Hash + Clone> Permit<K> {
         Ok(())
     }
 
-    /// Changes the amount, even if a larger one is not free.
+    /// Resizes the permit, even if that exceeds the bounds.
     pub fn set(&mut self, amount: usize) {
         match amount.checked_sub(self.amount) {
             Some(more) => self.budget.add(&mut self.budget.state.lock(), &self.key, more),
@@ -189,13 +192,14 @@ impl<K: Eq + Hash + Clone> Permit<K> {
 }
 
 impl<K: Eq + Hash + Clone> Shared<K> {
-    /// Waits for the share of the key, then for the total. Returns the amount that it has added.
+    /// Waits for the key's quota and then for total capacity. Returns the amount acquired.
     async fn wait(&self, key: &K, wanted: usize) -> usize {
         let (mut waiter, queue) = Waiter::join(self, key);
         let _first_of_key = queue.first.lock().await;
         while !self.state.lock().has_share(key, wanted) {
             queue.released.notified().await;
         }
+
         waiter.wait_for_total();
         let _first = self.queue.first.lock().await;
         loop {
@@ -264,7 +268,8 @@ impl<K: Eq + Hash> State<K> {
         fits(self.used_by(key), self.at_most_all(wanted), self.share)
     }
 
-    /// The amount, or the whole share if it could never be free. Nothing fits into a share of 0.
+    /// Clamps `amount` to the most that can ever be available. The cap is at least 1, so that a quota of 0 still
+    /// blocks.
     fn at_most_all(&self, amount: usize) -> usize {
         amount.min(self.share.min(self.total).max(1))
     }
@@ -273,13 +278,13 @@ impl<K: Eq + Hash> State<K> {
         self.keys.get(key).map_or(0, |usage| usage.used)
     }
 
-    /// Changes the usage of a key, and forgets the key if nothing is left.
+    /// Updates a key's usage, and removes the key once it has no permits or waiters.
     fn change(&mut self, key: &K, change: impl FnOnce(&mut Usage)) {
         let Some(usage) = self.keys.get_mut(key) else { return };
         change(usage);
         if usage.used == 0 && usage.waiting == 0 {
             self.keys.remove(key);
-            // The table of a flood is not kept for ever.
+            // Release the memory left over from a flood of keys.
             if self.keys.capacity() > 8 * self.keys.len().max(8) {
                 self.keys.shrink_to_fit();
             }
@@ -292,7 +297,7 @@ fn fits(used: usize, amount: usize, max: usize) -> bool {
 }
 
 impl<'a, K: Eq + Hash + Clone> Waiter<'a, K> {
-    /// Counts a request of the key, and returns the queue of the key.
+    /// Registers a waiter for `key` and returns it together with the key's queue.
     fn join(budget: &'a Shared<K>, key: &'a K) -> (Self, Arc<Queue>) {
         let mut state = budget.state.lock();
         let usage = state.keys.entry(key.clone()).or_default();

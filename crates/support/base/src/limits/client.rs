@@ -1,4 +1,4 @@
-//! The client address that shared queues charge for the current task's work.
+//! Task-local client IP address, to which shared queues charge the current task's work.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ pub fn with_client<F: Future>(network: IpAddr, work: F) -> impl Future<Output = 
     CLIENT.scope(network, work)
 }
 
-/// The network set by [`with_client`]. `None` for jobs, commands and established XMPP sessions.
+/// Returns the network set by [`with_client`], or `None` in jobs, commands and established XMPP sessions.
 #[must_use]
 pub fn current_client() -> Option<IpAddr> {
     CLIENT.try_with(|network| *network).ok()

@@ -1,4 +1,4 @@
-//! A rate for each of many senders.
+//! Per-key rate limiting with bounded memory.
 
 use std::{
     borrow::Borrow,
@@ -12,17 +12,17 @@ use parking_lot::Mutex;
 
 use crate::limits::{Limit, Rate, RateLimit, limit::Meter};
 
-/// Keys that are remembered, about one megabyte of short ones.
+/// Maximum number of tracked keys, which takes about 1 MB if the keys are short.
 const KEYS_MAX: usize = 14_000;
 
-/// One token bucket for each key. The rate is given with each call, so that it can follow a property.
+/// A token bucket per key. The rate is passed to each call so that property changes take effect immediately.
 ///
-/// A key whose bucket is full again is forgotten. If there are too many others, those that owe least are forgotten, too.
-/// So invented keys neither fill the memory, nor shut a new key out, nor clear the debt of a heavy sender.
+/// Keys are evicted once their bucket has refilled. If too many remain, those with the least debt are evicted as well.
+/// A flood of bogus keys therefore cannot exhaust memory, lock out new keys or clear a heavy sender's debt.
 pub struct KeyedRate<K> {
-    /// Time at which the bucket of each key is full again.
+    /// Time at which each key's bucket will have refilled.
     full_at: Mutex<HashMap<K, Instant>>,
-    /// Its gauge has the number of keys.
+    /// Reports the number of tracked keys as the limit's usage.
     meter: Meter,
 }
 
@@ -36,7 +36,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
         }
     }
 
-    /// [`RateLimit::spend`] for the bucket of a key. A delay is counted as a refusal.
+    /// Calls [`RateLimit::spend`] on the bucket for `key`. A nonzero delay counts as a rejection.
     pub fn spend<Q>(&self, key: &Q, rate: Rate, now: Instant, amount: usize) -> Duration
     where
         K: Borrow<Q>,
@@ -49,10 +49,10 @@ impl<K: Eq + Hash> KeyedRate<K> {
         delay
     }
 
-    /// [`RateLimit::try_spend`] for the bucket of a key.
+    /// Calls [`RateLimit::try_spend`] on the bucket for `key`.
     ///
     /// # Errors
-    /// The time until the amount is free. The refusal is counted.
+    /// Returns the time until `amount` is available, and counts a rejection.
     pub fn try_spend<Q>(&self, key: &Q, rate: Rate, now: Instant, amount: usize) -> Result<(), Duration>
     where
         K: Borrow<Q>,
@@ -62,7 +62,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
         spent.inspect_err(|_| self.meter.refusals.increment())
     }
 
-    /// A copy of the bucket of a key. Use it to ask several rates before any of them is charged.
+    /// Returns a copy of the bucket for `key`, so that several limits can be checked before any is charged.
     pub fn bucket<Q>(&self, key: &Q, rate: Rate) -> RateLimit
     where
         K: Borrow<Q>,
@@ -72,7 +72,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
         RateLimit { rate, full_at }
     }
 
-    /// Takes over the debt of a bucket, if it is greater than that of the key.
+    /// Merges `other` into the bucket for `key`, keeping the larger debt.
     pub fn merge<Q>(&self, key: &Q, other: RateLimit, now: Instant)
     where
         K: Borrow<Q>,
@@ -91,6 +91,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
         let full_at = known.as_deref().copied();
         let mut bucket = RateLimit { rate, full_at };
         let result = change(&mut bucket);
+
         match (known, bucket.full_at.filter(|at| *at > now)) {
             (Some(known), Some(full_at)) => *known = full_at,
             (None, Some(full_at)) => {
@@ -105,7 +106,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
         result
     }
 
-    /// Forgets keys, and leaves room for as many new ones as are left. So the next pass over the table is far away.
+    /// Evicts keys, then sizes the table to twice the remaining count to amortize the cost of the scan.
     fn make_room(&self, table: &mut HashMap<K, Instant>, now: Instant) {
         let before = table.len();
         table.retain(|_, full_at| *full_at > now);

@@ -1,72 +1,72 @@
-//! Declarations of limits, and their metrics.
+//! Limit declarations and their metrics.
 
 use crate::metrics::{CounterSeries, GaugeSeries};
 
 use crate::limits::Rate;
 
-/// Declaration of a limit: one row of the table in the manual.
+/// Describes a limit. Each declaration becomes a row in the manual's table of limits.
 ///
 /// ```
 /// use base::limits::{Bound, Limit, Unit};
 ///
 /// const UPLOADS: Limit = Limit {
 ///     name: "files_uploads",
-///     subject: "Uploads at the same time",
+///     subject: "Concurrent uploads",
 ///     unit: Unit::Count,
 ///     bounds: &[("server", Bound::Fixed(32)), ("account", Bound::Fixed(8))],
-///     excess: "The upload waits.",
+///     when_exceeded: "The upload waits.",
 /// };
 /// ```
 #[derive(Debug)]
 pub struct Limit {
-    /// Name in metrics and logs. It begins with the name of its subject, such as `muc_`.
+    /// Name used in metrics and logs, with a subsystem prefix such as `muc_`.
     pub name: &'static str,
-    /// The thing that is limited, as a noun.
+    /// The limited resource, as a noun phrase.
     pub subject: &'static str,
     /// Unit of the bounds.
     pub unit: Unit,
-    /// The bounds, widest first, each with what it holds for: `server`, `room`, `remote domain`.
+    /// The bounds, widest first, each paired with its scope, such as `server`, `room` or `remote domain`.
     pub bounds: &'static [(&'static str, Bound)],
-    /// Consequence of an excess, in whole sentences.
+    /// Describes, in full sentences, what happens when the limit is exceeded.
     pub excess: &'static str,
 }
 
-/// Unit of a limit.
+/// The unit in which a limit is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
-    /// A number of things.
+    /// A number of items.
     Count,
-    /// Bytes.
+    /// A size in bytes.
     Bytes,
 }
 
-/// Size of a limit.
+/// The value of a limit, either constant or derived from a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
-    /// A constant.
+    /// A constant amount.
     Fixed(usize),
     /// A constant rate.
     Rate(Rate),
-    /// The value of the property with this name.
+    /// The value of the named property.
     Property(&'static str),
-    /// The value of the property with this name, divided by the number.
+    /// The value of the named property, divided by the given divisor.
     PartOf(&'static str, usize),
 }
 
 impl Limit {
-    /// Counts a refusal in the metrics. The mechanisms of this module do that themselves. It is for quotas that are
-    /// counted elsewhere, such as in the database.
+    /// Counts a rejection for a quota that is enforced elsewhere, such as in the database. The limiters in this module
+    /// count their own rejections.
     pub fn count_refusal(&self) {
         crate::metrics::LIMIT_REFUSALS.series(self.name).increment();
     }
 
-    /// Creates the metrics with the value 0, so that a rule of Prometheus sees the first refusal.
+    /// Initializes the metrics to 0 so that Prometheus rules can detect the first rejection.
     pub fn register(&self) {
         Meter::new(self);
     }
 }
 
-/// Metrics of a limit. Instances of the same limit add up.
+/// Metric handles for a limit. All instances of the same limit contribute to the same series.
 pub(super) struct Meter {
     pub(super) used: GaugeSeries,
     pub(super) refusals: CounterSeries,
@@ -84,8 +84,8 @@ impl Meter {
 #[cfg(test)]
 pub(super) const FOR_TESTS: Limit = Limit {
     name: "test",
-    subject: "Things",
+    subject: "Items",
     unit: Unit::Count,
     bounds: &[],
-    excess: "They are refused.",
+    excess: "The item is rejected.",
 };

@@ -1,13 +1,12 @@
-//! Limits on what somebody can use: one mechanism for each problem.
+//! Resource limits.
 //!
-//! | problem | mechanism |
-//! |---|---|
-//! | something is held for a time: memory, connections, running work | [`Budget`]: a total, and a share for each key |
-//! | something happens too often | [`RateLimit`] for one sender, [`KeyedRate`] for many |
-//! | small writes that nobody waits for | [`Batcher`] |
+//! - [`Budget`] bounds resources that are held for a time, such as memory, connections or concurrent work, with a total
+//!   capacity and a per-key quota.
+//! - [`RateLimit`] throttles a single sender, and [`KeyedRate`] many senders.
+//! - [`Batcher`] buffers small fire-and-forget writes.
 //!
-//! Each instance belongs to a [`Limit`], a constant beside the code that enforces it. The constant names the instance in
-//! the metrics, and describes it for the manual. Each crate lists its constants in `LIMITS`.
+//! Each instance is described by a [`Limit`] constant, declared next to the code that enforces it. The constant
+//! supplies the metric label and the description in the manual. Each crate lists its constants in `LIMITS`.
 
 mod batcher;
 mod budget;

@@ -1,8 +1,10 @@
-//! Token bucket: a steady rate, plus a burst after a quiet time.
+//! Token bucket rate limiting, which allows a sustained rate plus a burst after an idle period.
+//!
+//! Instead of counting tokens, a bucket tracks its *debt*: the time it needs to refill completely.
 
 use std::time::{Duration, Instant};
 
-/// Longest delay. Also limits the effect of a clock that jumps backwards.
+/// Upper bound on throttling delays, which also limits the effect of the clock jumping backward.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
@@ -10,11 +12,11 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// Rate and burst size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
-    /// Units added in each period. 0 means no limit.
+    /// Tokens added per period, or 0 for no limit.
     pub amount: u32,
     /// Length of the period in seconds.
     pub period_secs: u32,
-    /// Capacity of the full bucket.
+    /// Bucket capacity in tokens.
     pub burst: u32,
 }
 
@@ -22,13 +24,13 @@ impl Rate {
     /// No limit.
     pub const UNLIMITED: Self = Self::per_second(0, 0);
 
-    /// So many units each second.
+    /// Creates a rate of `amount` tokens per second.
     #[must_use]
     pub const fn per_second(amount: u32, burst: u32) -> Self {
         Self::per(amount, 1, burst)
     }
 
-    /// So many units in each period.
+    /// Creates a rate of `amount` tokens every `period_secs` seconds.
     #[must_use]
     pub const fn per(amount: u32, period_secs: u32, burst: u32) -> Self {
         Self {
@@ -48,11 +50,11 @@ impl Rate {
     }
 }
 
-/// State of one token bucket. Small, because every connection has one.
+/// A token bucket, kept small because every connection has one.
 #[derive(Debug, Clone, Copy)]
 pub struct RateLimit {
     pub(super) rate: Rate,
-    /// Time at which the bucket is full again; `None` if nothing was ever taken.
+    /// Time at which the bucket will have refilled, or `None` if it has never been used.
     pub(super) full_at: Option<Instant>,
 }
 
@@ -62,18 +64,19 @@ impl RateLimit {
         Self { rate, full_at: None }
     }
 
-    /// Changes the rate and keeps the debt.
+    /// Changes the rate, preserving any debt.
     pub fn set_rate(&mut self, rate: Rate) {
         self.rate = rate;
     }
 
-    /// Takes over the debt of `other` if it is greater.
+    /// Adopts the debt of `other` if it is larger.
     pub fn merge(&mut self, other: Self) {
         self.full_at = self.full_at.max(other.full_at);
     }
 
-    /// Takes `amount`, even if the bucket has less, and returns the delay before taking again. Use it to slow a reader
-    /// down: bytes that are not read yet stay with the sender, by TCP's flow control.
+    /// Takes `amount` tokens, overdrawing the bucket if necessary, and returns how long to wait before taking more.
+    ///
+    /// Use this to throttle reads: TCP flow control then applies backpressure to the sender.
     pub fn spend(&mut self, now: Instant, amount: usize) -> Duration {
         if self.rate.amount == 0 {
             return Duration::ZERO;
@@ -85,10 +88,11 @@ impl RateLimit {
         debt.saturating_sub(burst)
     }
 
-    /// Takes `amount` if the bucket has it. A full bucket gives any amount, so that nothing is too large for ever.
+    /// Takes `amount` tokens if they are available. A full bucket grants any amount, so that requests larger than the
+    /// burst size eventually succeed.
     ///
     /// # Errors
-    /// The time until the amount is free. Nothing is taken.
+    /// Returns the time until `amount` is available, leaving the bucket unchanged.
     pub fn try_spend(&mut self, now: Instant, amount: usize) -> Result<(), Duration> {
         if self.rate.amount == 0 {
             return Ok(());
@@ -103,13 +107,13 @@ impl RateLimit {
         Ok(())
     }
 
-    /// Delay before something may pass, without taking anything.
+    /// Returns the current throttling delay without taking any tokens.
     pub fn wait(&self, now: Instant) -> Duration {
         let mut probe = *self;
         probe.spend(now, 0)
     }
 
-    /// Whether nothing is owed any more, so that the state need not be kept.
+    /// Returns whether the bucket has refilled, in which case its state can be discarded.
     pub fn is_full(&self, now: Instant) -> bool {
         self.full_at.is_none_or(|at| at <= now)
     }
@@ -132,13 +136,13 @@ mod tests {
         start + Duration::from_millis(millis)
     }
 
-    /// Spends each `(at, amount)` in order and compares the delays, all in milliseconds.
+    /// Runs each `(time, amount, expected delay)` step in order. Times and delays are in milliseconds.
     fn check(rate: Rate, spent: &[(u64, usize, u64)]) {
         let (start, mut limit) = (Instant::now(), RateLimit::new(rate));
         for (when, amount, wait) in spent {
             let waited = limit.spend(at(start, *when), *amount);
             assert_eq!(waited, Duration::from_millis(*wait), "{amount} at {when}");
-            assert_eq!(limit.wait(at(start, *when)), waited, "wait() changes nothing");
+            assert_eq!(limit.wait(at(start, *when)), waited, "wait() must not modify the bucket");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use tracing_subscriber::filter::Targets;
 
-/// Target prefixes of 0.1.0, and their current equivalents. Log calls with an explicit target need no entry.
+/// Maps 0.1.0 target prefixes to their current equivalents. Log calls with an explicit target need no entry.
 const ALIASES: &[(&str, &str)] = &[
     ("checks", "diagnostics"),
     // Without the separator, `im` would also match `import`.
@@ -40,7 +40,7 @@ pub(super) fn expand(targets: &Targets) -> Targets {
     expanded.with_targets(directives)
 }
 
-/// Whether a target's current or former name contains `search`.
+/// Returns whether a target's current or former name contains `search`.
 pub(super) fn target_contains(target: &str, search: &str) -> bool {
     target.contains(search)
         || ALIASES

@@ -1,5 +1,6 @@
-//! The log file, which has older lines than the memory. The server itself writes to standard error; a log file exists
-//! if whoever started it has redirected that to a file.
+//! Paginated search of the log file, which reaches further back than the in-memory buffer.
+//!
+//! The server only writes to standard error, so a log file exists only if that has been redirected to a file.
 
 use std::{
     fmt::Write as _,
@@ -14,26 +15,26 @@ use serde_json::{Map, Value};
 use super::line::{LineFilter, LineText};
 use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 
-/// Standard error of this process (Linux).
+/// Path to this process's standard error on Linux.
 const STANDARD_ERROR: &str = "/proc/self/fd/2";
-/// Maximum number of bytes read for one page. The next page continues there.
+/// Maximum number of bytes scanned per page. The next page resumes where the scan stopped.
 const SCANNED_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Number of bytes read at a time. A longer line is cut.
+/// Number of bytes read at a time. Longer lines are split.
 const BLOCK_BYTES: u64 = 128 * 1024;
 
-/// Size of the log file in bytes; `None` if there is none.
+/// Returns the log file's size in bytes, or `None` if standard error is not a regular file.
 pub(super) fn size() -> Option<u64> {
     let metadata = std::fs::metadata(STANDARD_ERROR).ok()?;
     metadata.is_file().then_some(metadata.size())
 }
 
-/// Opens the log file for reading; `None` if there is none, or this user may not read it.
+/// Opens the log file, or returns `None` if it does not exist or is not readable.
 pub(super) fn open() -> Option<File> {
     size()?;
     File::open(STANDARD_ERROR).ok()
 }
 
-/// Returns the latest lines before the position of the filter that match it. Reads the file backwards.
+/// Scans backward from `filter.before` and returns the most recent matching lines.
 pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
     let line_filter = LineFilter::of(filter);
     let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
@@ -43,6 +44,7 @@ pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
         before => size.min(before - 1),
     };
     let stop = end.saturating_sub(SCANNED_BYTES_MAX);
+
     let mut lines: Vec<LogLine> = Vec::new();
     while end > stop && lines.len() < limit {
         let block = Block::before(file, end)?;
@@ -50,8 +52,9 @@ pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
         lines.extend(matching.take(limit - lines.len()));
         end = block.start;
     }
-    // A full page continues before its first line, which may be in the middle of a block.
-    if let Some(first) = lines.last().filter(|_| lines.len() == limit) {
+
+    // After a full page, the next one resumes before its oldest line, which may be in the middle of a block.
+    if lines.len() == limit && let Some(first) = lines.last() {
         end = first.number - 1;
     }
     lines.reverse();
@@ -63,25 +66,25 @@ pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
     })
 }
 
-/// Whole lines of the file.
+/// A chunk of the file, aligned to line boundaries.
 struct Block {
-    /// Position of the first line.
+    /// Byte offset of the first line.
     start: u64,
     text: String,
 }
 
 impl Block {
-    /// Reads the lines before this position.
+    /// Reads the block that ends at byte offset `end`.
     fn before(file: &File, end: u64) -> io::Result<Self> {
         let start = end.saturating_sub(BLOCK_BYTES);
         let mut bytes = vec![0; usize::try_from(end - start).unwrap_or_default()];
         file.read_exact_at(&mut bytes, start)?;
-        // The first line began in the block before, which has the whole of it.
+        // Skip the partial first line, which the preceding block will contain in full.
         let cut = match start {
             0 => 0,
             _ => bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1),
         };
-        // Without another line, this one is longer than a block.
+        // If that would skip everything, the line is longer than a block and has to be split.
         let cut = if cut == bytes.len() { 0 } else { cut };
         Ok(Self {
             start: start + cut as u64,
@@ -100,8 +103,8 @@ impl Block {
     }
 }
 
-/// Parses a line in one of the two formats of `log.format`. Others, such as the message of a panic, are kept as they
-/// are. `None` if it is empty.
+/// Parses a line in either `log.format` format, or returns `None` if it is empty. Unrecognized lines, such as panic
+/// messages, are passed through.
 fn parse(line: &str, number: u64) -> Option<LogLine> {
     let (at, level, target, text) = if line.is_empty() {
         return None;
@@ -113,7 +116,7 @@ fn parse(line: &str, number: u64) -> Option<LogLine> {
         (Timestamp::UNIX_EPOCH, LogLevel::Info, String::new(), line.to_owned())
     };
     let mut shown = LineText::default();
-    // An error means that the text was cut.
+    // An error only signals truncation.
     let _ = shown.write_str(&text);
     Some(LogLine {
         number,
@@ -124,7 +127,7 @@ fn parse(line: &str, number: u64) -> Option<LogLine> {
     })
 }
 
-/// Time, level, target and text of `2026-12-20T15:09:12.123456Z  INFO ops: a text name="value"`.
+/// Splits a line like `2026-12-20T15:09:12.123456Z  INFO ops: message name="value"` into time, level, target and text.
 fn human(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
     let (time, rest) = line.split_once(' ')?;
     let at = time.parse::<Timestamp>().ok()?;
@@ -134,7 +137,7 @@ fn human(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
     Some((at, level, target, text))
 }
 
-/// Time, level, target and text of an event in JSON.
+/// Parses a JSON event into time, level, target and text.
 fn json(line: &str) -> Option<(Timestamp, LogLevel, String, String)> {
     if !line.starts_with('{') {
         return None;
@@ -171,7 +174,7 @@ mod tests {
         file
     }
 
-    /// The texts of all pages, the latest page first.
+    /// Returns the messages on every page, newest page first.
     fn pages(file: &File, filter: &LogFilter) -> Vec<Vec<String>> {
         let (mut filter, mut pages) = (filter.clone(), Vec::new());
         loop {
@@ -216,7 +219,7 @@ mod tests {
 
     #[test]
     fn every_line_is_on_one_page() {
-        // More than one block.
+        // Enough to span several blocks.
         let count = 6_000;
         let file = written(&(0..count).map(line).collect::<String>());
         let filter = LogFilter {
@@ -232,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_rare_line_is_found_far_before_the_end() {
-        // More than is read for one page.
+        // Enough to exceed the per-page scan limit.
         let many: String = (0..70_000).map(line).collect();
         let file = written(&format!("a needle\n{many}"));
         let filter = LogFilter {

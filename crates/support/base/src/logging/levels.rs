@@ -1,4 +1,4 @@
-//! Log levels: the configured ones, and temporary changes for parts of the server.
+//! Configured log levels and temporary per-target overrides.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 
 use crate::logging::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel, aliases};
 
-/// Configured log levels with temporary changes.
 pub(super) struct Levels {
+    /// Filter directives from `log.level`, such as `info,c2s=warn`.
     pub(super) configured: String,
     switched: Vec<Switched>,
 }
@@ -28,14 +28,14 @@ impl Levels {
         }
     }
 
-    /// Changes the level of one part for a while, or resets it. The error is a clause for the administrator.
+    /// Sets or removes the override for one target. Fails with a message for the administrator if too many are active.
     pub(super) fn switch(&mut self, params: &LogLevelChange, now: Instant) -> Result<(), Text> {
         self.remove_expired(now);
-        self.switched.retain(|switched| switched.target != params.target);
+        self.switched.retain(|entry| entry.target != params.target);
         let Some(level) = params.level else { return Ok(()) };
         if self.switched.len() == SWITCHED_LEVELS_MAX {
             return Err(text!(
-                "{max} parts already have their own log level: reset one of them first",
+                "{max} log targets already have a temporary level: reset one of them first",
                 max = SWITCHED_LEVELS_MAX
             ));
         }
@@ -47,19 +47,17 @@ impl Levels {
         Ok(())
     }
 
-    /// Removes expired changes.
     pub(super) fn remove_expired(&mut self, now: Instant) {
-        self.switched.retain(|switched| switched.until > now);
+        self.switched.retain(|entry| entry.until > now);
     }
 
-    /// Time when the next change expires.
     pub(super) fn next_expiry(&self) -> Option<Instant> {
-        self.switched.iter().map(|switched| switched.until).min()
+        self.switched.iter().map(|entry| entry.until).min()
     }
 
-    /// Active changes, sorted by part.
+    /// Returns the unexpired overrides, sorted by target.
     pub(super) fn switched(&self, now: Instant) -> Vec<SwitchedLevel> {
-        let live = self.switched.iter().filter(|switched| switched.until > now);
+        let live = self.switched.iter().filter(|entry| entry.until > now);
         let mut all: Vec<_> = live
             .map(|switched| SwitchedLevel {
                 target: switched.target.clone(),
@@ -71,10 +69,11 @@ impl Levels {
         all
     }
 
+    /// Builds the effective filter from the configured levels, overrides and target aliases.
     pub(super) fn targets(&self) -> Result<Targets, ParseError> {
-        let switched = self.switched.iter();
+        let overrides = self.switched.iter();
         let combined = targets(&self.configured)?
-            .with_targets(switched.map(|switched| (switched.target.clone(), to_filter(switched.level))));
+            .with_targets(overrides.map(|entry| (entry.target.clone(), to_filter(entry.level))));
         Ok(aliases::expand(&combined))
     }
 }
@@ -89,13 +88,13 @@ fn to_filter(level: LogLevel) -> LevelFilter {
     }
 }
 
-/// Parses log levels. Libraries that log harmless events as errors are silenced, unless `level` names them.
+/// Parses filter directives. Libraries that log harmless events as problems are silenced unless `level` names them.
 fn targets(level: &str) -> Result<Targets, ParseError> {
     const QUIET: [(&str, LevelFilter); 3] = [
         ("openraft", LevelFilter::OFF),
-        // It warns of the alert with which Java closes a TLS connection.
+        // Warns about the alert that Java sends when closing a TLS connection.
         ("rustls::common_state", LevelFilter::ERROR),
-        // It warns of a rollback after a commit that was cancelled too late.
+        // Warns about the rollback that follows a commit canceled too late.
         ("sqlx::postgres::notice", LevelFilter::ERROR),
     ];
     let silenced = QUIET.into_iter().filter(|(library, _)| !level.contains(library));

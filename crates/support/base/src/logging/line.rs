@@ -1,17 +1,17 @@
-//! Text of a log line, and the filter for lines.
+//! Log line sanitization and filtering.
 
 use std::fmt;
 
 use crate::logging::{LogFilter, LogLine, aliases};
 
-/// Maximum bytes of a line; longer ones are cut.
+/// Length in bytes at which a line is truncated.
 const LINE_BYTES_MAX: usize = 2_000;
 
-/// A log line with a maximum length. Control characters are escaped, because they could manipulate a terminal.
+/// A length-limited log message. Control characters are escaped to prevent terminal injection.
 #[derive(Default)]
 pub(super) struct LineText(pub(super) String);
 
-/// Filter for log lines, with the text in lower case.
+/// A log filter with its search text lowercased for case-insensitive matching.
 pub(super) struct LineFilter<'a> {
     filter: &'a LogFilter,
     text: String,
@@ -37,7 +37,7 @@ impl fmt::Write for LineText {
         const CUT: &str = " … cut";
         for character in text.chars() {
             if self.0.len() >= LINE_BYTES_MAX {
-                // The rest of the text is skipped.
+                // Returning an error stops the formatter, which discards the remaining text.
                 if !self.0.ends_with(CUT) {
                     self.0.push_str(CUT);
                 }

@@ -1,14 +1,13 @@
-//! Logging to standard error. It never blocks a task: lines go through a bounded queue to a separate thread. Lines that
-//! do not fit are dropped and counted.
+//! Non-blocking logging to standard error.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | output to standard error | here |
-//! | the latest lines, for the console | `ring`; older ones, if there is a log file: `file` |
-//! | text of a line, and the filter | `line` |
-//! | log levels | `levels` |
-//! | request and response types | `query` |
-//! | former names of log targets | `aliases` |
+//! Lines pass through a bounded queue to a writer thread. When the queue is full, they are dropped and counted.
+//!
+//! - `ring`: in-memory buffer of recent lines for the admin console
+//! - `file`: older lines, if there is a log file
+//! - `line`: line sanitization and filtering
+//! - `levels`: configured levels and temporary overrides
+//! - `query`: request and response types
+//! - `aliases`: former names of log targets
 
 mod aliases;
 mod file;
@@ -45,17 +44,17 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-/// Maximum number of lines that wait to be written.
+/// Maximum number of lines queued for the writer thread.
 const QUEUE_MAX: usize = 8192;
 
-/// Timeout for writing the last lines when the process ends.
+/// Timeout for flushing the queue on exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Handle of the log: changes levels, returns the latest lines, and flushes the output.
+/// Handle for changing log levels, querying recent lines and flushing the output.
 pub struct Logs {
     filter: reload::Handle<Targets, Registry>,
     levels: Mutex<Levels>,
-    /// Notified when a level was changed for a while.
+    /// Wakes the expiry task when a temporary override changes.
     switched: Notify,
     ring: Ring,
     queue: SyncSender<Line>,
@@ -63,20 +62,21 @@ pub struct Logs {
 
 enum Line {
     Text(Vec<u8>),
-    /// Answered when all earlier lines are written.
+    /// Acknowledged once all earlier lines have been written.
     Flush(SyncSender<()>),
 }
 
 impl Logs {
-    /// Starts logging.
+    /// Spawns the writer thread and installs the global subscriber.
     ///
     /// # Errors
-    /// The level is not valid, or logging has been started before.
+    /// Fails if `level` is invalid or a subscriber is already installed.
     pub fn start(format: &str, level: &str) -> anyhow::Result<Self> {
         let (queue, lines) = sync_channel(QUEUE_MAX);
         thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || write(&lines))?;
+
         let levels = Levels::new(level);
         let (filter, handle) = reload::Layer::new(levels.targets()?);
         let ring = Ring::default();
@@ -85,8 +85,9 @@ impl Logs {
             "json" => lines.json().flatten_event(true).boxed(),
             _ => lines.boxed(),
         };
-        // One filter for all layers. A filter attached to a layer would also drop the line after each check of the
-        // `log` crate for a disabled level. sqlx makes such a check for every notice from PostgreSQL.
+
+        // Use one global filter. A per-layer filter would drop the next line whenever the `log` crate checks a disabled
+        // level, which sqlx does for every PostgreSQL notice.
         tracing_subscriber::registry()
             .with(filter)
             .with(lines)
@@ -101,21 +102,21 @@ impl Logs {
         })
     }
 
-    /// Changes the configured level. Temporary changes stay.
+    /// Changes the configured level, keeping any temporary overrides.
     pub fn set_level(&self, level: &str) {
         let mut levels = self.levels.lock();
         level.clone_into(&mut levels.configured);
         self.apply(&levels);
     }
 
-    /// Changes the log level of a part of the server for a while.
+    /// Temporarily overrides the level of one log target, or removes its override.
     ///
     /// # Errors
-    /// A clause for the administrator, if the part or the level is not known.
+    /// Returns a message for the administrator if the target is unknown or too many overrides are active.
     pub fn switch(&self, params: &LogLevelChange) -> Result<(), Text> {
-        // Requests from other servers must be checked here, too.
+        // Requests can also come from peers, so the target must be validated here.
         if !is_log_target(&params.target) {
-            return Err(text!("it has no part {part}", part = quoted(&params.target)));
+            return Err(text!("unknown log target {part}", part = quoted(&params.target)));
         }
         let mut levels = self.levels.lock();
         levels.switch(params, Instant::now().into())?;
@@ -125,7 +126,7 @@ impl Logs {
         Ok(())
     }
 
-    /// Resets temporary levels when they expire. Never returns.
+    /// Removes temporary overrides as they expire. Never returns.
     pub async fn reset_expired_levels(self: Arc<Self>) {
         loop {
             let next = self.levels.lock().next_expiry();
@@ -145,14 +146,14 @@ impl Logs {
         }
     }
 
-    /// Returns the requested log lines and the present levels. Blocking, if the filter asks for the log file.
+    /// Returns the matching log lines and the current levels. Blocks if `filter` selects the log file.
     ///
     /// # Errors
-    /// A clause for the administrator, if the log file cannot be read.
+    /// Returns a message for the administrator if the log file cannot be read.
     pub fn page(&self, filter: &LogFilter) -> Result<LogPage, Text> {
         let page = if filter.is_file {
-            let file = file::open().ok_or_else(|| text!("it has no log file that it can read"))?;
-            file::page(&file, filter).map_err(|error| text!("its log file cannot be read: {error}"))?
+            let file = file::open().ok_or_else(|| text!("no readable log file"))?;
+            file::page(&file, filter).map_err(|error| text!("failed to read the log file: {error}"))?
         } else {
             self.ring.page(filter)
         };
@@ -171,7 +172,7 @@ impl Logs {
         }
     }
 
-    /// Waits until all lines are written, or until a timeout.
+    /// Blocks until all queued lines are written or `FLUSH_TIMEOUT` elapses.
     pub fn flush(&self) {
         let (done, is_done) = sync_channel(1);
         let deadline = Instant::now() + FLUSH_TIMEOUT;
@@ -204,7 +205,7 @@ fn write(lines: &Receiver<Line>) {
 /// Creates a writer for each log line.
 struct LogWriter(SyncSender<Line>);
 
-/// Collects one log line, and queues it when dropped.
+/// Buffers one log line and queues it on drop.
 struct LineWriter<'a> {
     queue: &'a SyncSender<Line>,
     text: Vec<u8>,

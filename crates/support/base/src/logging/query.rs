@@ -19,7 +19,7 @@ pub enum LogLevel {
     Info,
     /// Messages for developers.
     Debug,
-    /// Every single step.
+    /// Step-by-step tracing.
     Trace,
 }
 
@@ -27,44 +27,44 @@ pub enum LogLevel {
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
-    /// Number since the start of the server.
-    // In a log file: its position in bytes. Both begin at 1.
+    /// Sequence number since the node started.
+    // For lines read from the log file, this is the byte position instead. Both are 1-based.
     pub number: u64,
-    /// Time.
-    // The start of 1970 if it is unknown.
+    /// Time the line was logged.
+    // The Unix epoch if unknown.
     #[serde(with = "micros")]
     pub at: Timestamp,
-    /// Level.
+    /// Log level.
     #[schema(value_type = String)]
     pub level: LogLevel,
-    /// Module that wrote it.
+    /// Module that logged the line.
     #[serde(rename = "part")]
     pub target: String,
-    /// Message.
-    // Control characters for terminals and text direction are escaped.
+    /// Log message.
+    // Terminal and bidirectional control characters are escaped.
     pub text: String,
 }
 
-/// Filter and page for log lines. Sent between nodes: append, never reorder.
+/// Filter and pagination options for a log query. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogFilter {
-    /// Last line number that the caller has.
+    /// Number of the last line the caller has already seen.
     pub after: u64,
-    /// Lowest level to return; none: all.
+    /// Minimum severity, or `None` for all levels.
     pub level: Option<LogLevel>,
-    /// Prefix of the module name; empty: all.
+    /// Substring to find in the log target. An empty string matches all targets.
     pub target: String,
-    /// Text to find, ignoring case; empty: all.
+    /// Case-insensitive search text. An empty string matches all lines.
     pub text: String,
-    /// Number of lines to return, the latest ones; at most [`LOG_PAGE_MAX`].
+    /// Page size, capped at [`LOG_PAGE_MAX`]. The most recent matches are returned.
     pub limit: u32,
-    /// Only lines before this number; 0: up to the latest one.
+    /// Exclusive upper bound on line numbers, or 0 for no bound.
     pub before: u64,
-    /// Whether to search the log file instead of the lines in memory. It may have older ones.
+    /// Whether to search the log file, which may reach further back, instead of the in-memory buffer.
     pub is_file: bool,
 }
 
-/// Log lines of a node. Sent between nodes: append, never reorder.
+/// One page of a node's log. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     /// Lines, oldest first.
@@ -73,48 +73,48 @@ pub struct LogPage {
     pub last: u64,
     /// Number of requested lines that are no longer in memory.
     pub missed: u64,
-    /// Number of lines that the node keeps in memory.
+    /// Capacity of the node's in-memory buffer, in lines.
     pub remembers: u64,
-    /// Log filter of the configuration.
+    /// Configured filter directives.
     pub configured: String,
-    /// Temporary log levels.
+    /// Active temporary overrides.
     pub switched: Vec<SwitchedLevel>,
-    /// Value of [`LogFilter::before`] for older lines; none: there are none.
+    /// Cursor to pass as [`LogFilter::before`] to fetch older lines, or `None` on the last page.
     pub older: Option<u64>,
-    /// Size of the log file in bytes; none: the server writes none, or cannot read it.
+    /// Log file size in bytes, or `None` if the node has no accessible log file.
     pub file_bytes: Option<u64>,
 }
 
-/// Temporary log level of a module. Sent between nodes: append, never reorder.
+/// A temporary log level for one target. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwitchedLevel {
-    /// Module.
+    /// Module path that the override applies to.
     pub target: String,
-    /// Lowest level to log.
+    /// Minimum severity to log.
     pub level: LogLevel,
-    /// Remaining time in seconds.
+    /// Seconds until the override expires.
     pub left_secs: u64,
 }
 
-/// Request to change a log level for a limited time. Sent between nodes: append, never reorder.
+/// Request to override a log level temporarily. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLevelChange {
-    /// One of [`LOG_TARGETS`], or a module inside it such as `c2s::session`.
+    /// One of [`LOG_TARGETS`], or a submodule such as `c2s::session`.
     pub target: String,
-    /// Lowest level to log; none: as configured.
+    /// Minimum severity to log, or `None` to restore the configured level.
     pub level: Option<LogLevel>,
     /// Duration in seconds.
     pub secs: u32,
 }
 
-/// Upper limit for log lines in one answer.
+/// Maximum number of log lines per response.
 pub const LOG_PAGE_MAX: u32 = 200;
 
-/// Upper limit for modules with a temporary level.
+/// Maximum number of targets with a temporary override.
 pub const SWITCHED_LEVELS_MAX: usize = 16;
 
-/// Modules whose level can be changed. Third-party crates are excluded: from `debug` on, their lines may contain
-/// secrets.
+/// Targets whose level can be overridden. Third-party crates are excluded because their `debug` and `trace` output may
+/// contain secrets.
 pub const LOG_TARGETS: [&str; 35] = [
     "acme",
     "api",
@@ -157,7 +157,7 @@ impl LogLevel {
     /// All levels, most severe first.
     pub const ALL: [Self; 5] = [Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace];
 
-    /// Name of the level.
+    /// Returns the lowercase name, as accepted by `from_str`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -185,7 +185,7 @@ impl FromStr for LogLevel {
     }
 }
 
-/// Whether this is one of [`LOG_TARGETS`], or a module inside one.
+/// Returns whether `target` is one of [`LOG_TARGETS`] or a submodule of one.
 #[must_use]
 pub fn is_log_target(target: &str) -> bool {
     const BYTES_MAX: usize = 64;

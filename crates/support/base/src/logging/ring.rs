@@ -1,4 +1,4 @@
-//! The latest log lines, in memory, for the console.
+//! In-memory ring buffer of recent log lines, for the admin console.
 
 use std::{
     collections::VecDeque,
@@ -17,16 +17,17 @@ use tracing_subscriber::{Layer, layer::Context};
 use super::line::{LineFilter, LineText};
 use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 
-/// Maximum number of lines: with the maximum length of a line that is 4 MB.
+/// Buffer capacity. With maximum-length lines, this takes 4 MB.
 const LINES_MAX: usize = 2_000;
 
-/// Buffer of the latest lines. Clones share it.
+/// A tracing layer that retains the most recent lines. Clones share the buffer.
 #[derive(Clone, Default)]
 pub(super) struct Ring(Arc<Mutex<Lines>>);
 
 #[derive(Default)]
 struct Lines {
     lines: VecDeque<LogLine>,
+    /// Sequence number of the most recent line.
     last: u64,
 }
 
@@ -59,12 +60,13 @@ impl Ring {
             .filter(|line| line_filter.matches(line));
         let mut lines: Vec<LogLine> = matching.by_ref().take(limit).cloned().collect();
         lines.reverse();
+
         let first = all.lines.front().map_or(all.last + 1, |line| line.number);
         LogPage {
             older: matching.next().and(lines.first()).map(|line| line.number),
             lines,
             last: all.last,
-            // The first request has missed nothing.
+            // A caller that has seen no lines yet cannot have missed any.
             missed: match filter.after {
                 0 => 0,
                 after => first.saturating_sub(after + 1),
@@ -94,7 +96,7 @@ fn level(metadata: &Metadata<'_>) -> LogLevel {
     }
 }
 
-/// Text of an event: its message first, then its fields.
+/// Formats an event as its message followed by its fields.
 #[derive(Default)]
 struct EventText {
     message: LineText,

@@ -1,4 +1,4 @@
-//! Metrics that the code records when something happens.
+//! Metrics updated as events occur. Each doc comment is the metric's help text.
 
 use crate::metrics::metric::{Counter, Gauge, Histogram, Label, LabelledCounter, LabelledGauge, declare, label};
 
@@ -7,44 +7,44 @@ declare! {
 
     // Connections
 
-    /// Open connections of clients, other servers and components. A BOSH session counts as one.
+    /// Open client, s2s and component connections. A BOSH session counts as one connection.
     CONNECTIONS_OPEN: Gauge = Gauge "hearth_connections_open";
-    /// Connections that were accepted within the limits.
+    /// Connections accepted within the connection limits.
     CONNECTIONS_ACCEPTED: Counter = Counter "hearth_connections_accepted_total";
-    /// Connections that were refused. `full`: limit of the server; `address` and `rate`: limits of one address.
+    /// Rejected connections. `full` is the node-wide limit; `address` and `rate` are the limits per IP address.
     CONNECTIONS_REFUSED: LabelledCounter = Counter "hearth_connections_refused_total" [REFUSAL];
-    /// Errors of the operating system while a connection was accepted.
+    /// Operating system errors while accepting connections.
     ACCEPT_ERRORS: LabelledCounter = Counter "hearth_connections_accept_errors_total" [ACCEPT_ERROR];
     /// Completed TLS handshakes on incoming XMPP connections.
     TLS_HANDSHAKES: LabelledCounter = Counter "hearth_tls_handshakes_total" [TLS_VERSION];
     /// Failed TLS handshakes on incoming XMPP connections.
     TLS_HANDSHAKES_FAILED: LabelledCounter = Counter "hearth_tls_handshakes_failed_total" [TLS_FAILURE];
-    /// Connections to the console or to the ACME listener that were refused because too many were open.
+    /// Connections to the admin console or ACME listener rejected because too many were open.
     HTTP_CONNECTIONS_REFUSED: Counter = Counter "hearth_http_connections_refused_total";
     /// Open BOSH sessions.
     BOSH_SESSIONS: Gauge = Gauge "hearth_bosh_sessions";
 
     // Limits
 
-    /// Use of a limit on this server, in its unit. For a rate: senders that are remembered. 0 for a quota that is counted
-    /// in the database.
+    /// Current usage of a limit on this node, in the limit's unit. For rate limits, the number of tracked senders.
+    /// Always 0 for quotas tracked in the database.
     LIMIT_USED: LabelledGauge = Gauge "hearth_limit_used" [LIMIT];
-    /// Times that a limit has refused or delayed something.
+    /// Operations rejected or delayed by a limit.
     LIMIT_REFUSALS: LabelledCounter = Counter "hearth_limit_refusals_total" [LIMIT];
 
-    // Other programs
+    // Integrations
 
-    /// Events that this server has created for webhooks and feeds.
+    /// Events emitted by this node for webhooks and feeds.
     EVENTS: Counter = Counter "hearth_events_total";
-    /// Events that are lost, because the database did not take them.
+    /// Events lost because they could not be written to the database.
     EVENTS_DROPPED: Counter = Counter "hearth_events_dropped_total";
-    /// Requests to webhooks that have failed. They are repeated.
+    /// Failed webhook requests. Failed requests are retried.
     WEBHOOK_FAILURES: Counter = Counter "hearth_webhook_failures_total";
-    /// Age of the oldest event that a webhook or the reader of a feed has not got yet.
+    /// Age of the oldest event not yet delivered to a webhook or feed consumer.
     EVENTS_DELAY: Gauge = Gauge "hearth_events_delay_seconds";
-    /// Questions to hooks that have got no valid answer in time.
+    /// Policy hook requests that did not receive a valid response in time.
     HOOK_FAILURES: Counter = Counter "hearth_hook_failures_total";
-    /// Times that a rule or a hook has refused something.
+    /// Actions denied by a rule or policy hook.
     POLICY_REFUSALS: Counter = Counter "hearth_policy_refusals_total";
 
     // Logins
@@ -53,154 +53,153 @@ declare! {
     AUTH_SUCCESSES: LabelledCounter = Counter "hearth_auth_successes_total" [MECHANISM];
     /// Failed logins, by SASL condition.
     AUTH_FAILURES: LabelledCounter = Counter "hearth_auth_failures_total" [SASL_FAILURE];
-    /// Times that an address was blocked after failed logins to many accounts.
+    /// Number of times an IP address was blocked after failed logins to many accounts.
     AUTH_ADDRESS_BLOCKS: Counter = Counter "hearth_auth_address_blocks_total";
-    /// Addresses that are blocked now after failed logins, in the whole cluster.
+    /// IP addresses currently blocked after failed logins, cluster-wide.
     AUTH_BLOCKED_ADDRESSES: Gauge = Gauge "hearth_auth_blocked_addresses";
-    /// Times that logins from an address to an account began to be delayed after many wrong passwords.
+    /// Number of times repeated wrong passwords triggered login throttling for an IP address and account.
     AUTH_ACCOUNT_DELAYS: Counter = Counter "hearth_auth_account_delays_total";
-    /// Logins that the other servers were not told about, because too many were waiting.
+    /// Logins not reported to peers because the queue was full.
     AUTH_LOGINS_NOT_SHARED: Counter = Counter "hearth_auth_logins_not_shared_total";
-    /// Accounts that clients have registered.
+    /// Accounts registered by clients.
     REGISTRATIONS: Counter = Counter "hearth_registrations_total";
 
     // Clients
 
-    /// SASL failures that were sent to clients, including those for malformed requests.
+    /// SASL failures sent to clients, including those for malformed requests.
     C2S_SASL_FAILURES: Counter = Counter "hearth_c2s_sasl_failures_total";
-    /// Client streams that ended with an error or a timeout before they had a session.
+    /// Client streams that failed or timed out before establishing a session.
     C2S_NEGOTIATIONS_FAILED: LabelledCounter = Counter "hearth_c2s_negotiations_failed_total" [STREAM_ERROR];
-    /// Stream errors that were sent to clients.
+    /// Stream errors sent to clients.
     C2S_STREAM_ERRORS: LabelledCounter = Counter "hearth_c2s_stream_errors_total" [STREAM_ERROR];
-    /// Streams of other servers of the cluster that clients have resumed on this one.
+    /// Client streams that moved from a peer to this node through resumption.
     C2S_STREAMS_MOVED: Counter = Counter "hearth_c2s_streams_moved_total";
-    /// Sessions on this server that sleep: their devices have push, and no connection.
+    /// Hibernating sessions on this node, whose devices are disconnected but reachable by push.
     SESSIONS_SLEEPING: Gauge = Gauge "hearth_sessions_sleeping";
-    /// Sleeping sessions that this server has taken over from one that has stopped or failed, itself included.
+    /// Hibernating sessions adopted from a stopped or failed node, including this node's previous run.
     SESSIONS_ADOPTED: Counter = Counter "hearth_sessions_adopted_total";
-    /// Stanzas from and to clients.
+    /// Stanzas exchanged with clients.
     C2S_STANZAS: LabelledCounter = Counter "hearth_c2s_stanzas_total" [DIRECTION];
-    /// Bytes from and to clients with a session, without the overhead of TLS.
+    /// Bytes exchanged with established client sessions, excluding TLS overhead.
     C2S_BYTES: LabelledCounter = Counter "hearth_c2s_bytes_total" [DIRECTION];
 
     // Stanzas and messages
 
-    /// Messages with a text that clients of this server have sent.
+    /// Messages with a body sent by this node's clients.
     MESSAGES: Counter = Counter "hearth_messages_total";
-    /// Time from the acceptance of a message until its delivery to the connection of a recipient who was online. Of
-    /// messages that are written together, the oldest one counts.
+    /// Latency from accepting a message to writing it to an online recipient's connection. For a batched write, the
+    /// oldest message is measured.
     DELIVERY_TIME: Histogram = Histogram "hearth_message_delivery_seconds";
-    /// Stanzas that were answered with an error.
+    /// Stanzas rejected with an error.
     STANZAS_REFUSED: LabelledCounter = Counter "hearth_stanzas_refused_total" [STANZA_ERROR];
-    /// Stanzas that were accepted, could not be delivered, and went back to their senders.
+    /// Stanzas that were accepted but later bounced as undeliverable.
     STANZAS_RETURNED: LabelledCounter = Counter "hearth_stanzas_returned_total" [STANZA_ERROR];
-    /// Stanzas of clients that had to wait, usually for the database, and were finished in the background.
+    /// Client stanzas that had to wait, usually for the database, and completed in the background.
     STANZAS_SLOW: Counter = Counter "hearth_stanzas_slow_total";
-    /// Stanzas that were dropped because their session had just ended.
+    /// Stanzas dropped because their session had just ended.
     STANZAS_FOR_ENDED_SESSIONS: Counter = Counter "hearth_stanzas_for_ended_sessions_total";
-    /// Messages that were read from the database again, because their client reads slowly.
+    /// Messages reloaded from the database because the client was reading slowly.
     INBOX_ROWS_READ: Counter = Counter "hearth_inbox_rows_read_total";
-    /// Messages that were refused because too many were waiting for the database.
+    /// Messages rejected because the database write queue was full.
     MESSAGES_REFUSED_FOR_STORAGE: Counter = Counter "hearth_messages_refused_for_storage_total";
-    /// Messages that were stored for accounts without a client online.
+    /// Messages stored for offline accounts.
     OFFLINE_MESSAGES_STORED: Counter = Counter "hearth_offline_messages_stored_total";
-    /// Offline messages that went back to their senders, by policy or quota.
+    /// Offline messages bounced because of policy or quota.
     OFFLINE_MESSAGES_BOUNCED: Counter = Counter "hearth_offline_messages_bounced_total";
-    /// Offline messages that were dropped, by policy or quota.
+    /// Offline messages dropped because of policy or quota.
     OFFLINE_MESSAGES_DROPPED: Counter = Counter "hearth_offline_messages_dropped_total";
-    /// Notifications that were sent to push services.
+    /// Notifications sent to push services.
     PUSH_NOTIFICATIONS: LabelledCounter = Counter "hearth_push_notifications_total" [PUSH_RESULT];
-    /// Pubsub and PEP notifications that were dropped because too many were waiting.
+    /// PubSub and PEP notifications dropped because the queue was full.
     PUBSUB_NOTIFICATIONS_DROPPED: Counter = Counter "hearth_pubsub_notifications_dropped_total";
-    /// Reports of spam and abuse from users.
+    /// Spam and abuse reports received from users.
     REPORTS_RECEIVED: LabelledCounter = Counter "hearth_reports_received_total" [REPORT_REASON];
 
-    // Chat rooms and files
+    // Rooms and files
 
-    /// Files that were uploaded.
+    /// Files uploaded.
     FILES_UPLOADED: Counter = Counter "hearth_files_uploaded_total";
-    /// Size of the files that were uploaded.
+    /// Total size of uploaded files.
     FILES_UPLOADED_BYTES: Counter = Counter "hearth_files_uploaded_bytes_total";
-    /// Size of the downloads that were started.
+    /// Total size of started downloads.
     FILES_DOWNLOADED_BYTES: Counter = Counter "hearth_files_downloaded_bytes_total";
-    /// File transfers between clients through the proxy.
+    /// Client-to-client file transfers relayed by the proxy.
     PROXY65_TRANSFERS: Counter = Counter "hearth_proxy65_transfers_total";
 
     // Federation and components
 
-    /// Connections that were opened to the servers of other domains.
+    /// Connections opened to remote servers.
     S2S_CONNECTIONS_OPENED: Counter = Counter "hearth_s2s_connections_opened_total";
-    /// Failed attempts to connect to the servers of other domains.
+    /// Failed connection attempts to remote servers.
     S2S_CONNECTIONS_FAILED: Counter = Counter "hearth_s2s_connections_failed_total";
-    /// Domains that other servers have proved on incoming streams.
+    /// Remote domains authenticated on incoming s2s streams.
     S2S_STREAMS_ACCEPTED: LabelledCounter = Counter "hearth_s2s_streams_accepted_total" [PROOF];
-    /// Incoming streams of other domains that ended with an error during their negotiation.
+    /// Incoming s2s streams that failed during negotiation.
     S2S_NEGOTIATIONS_FAILED: LabelledCounter = Counter "hearth_s2s_negotiations_failed_total" [STREAM_ERROR];
-    /// Incoming streams of other domains that ended with an error after their negotiation.
+    /// Incoming s2s streams that failed after negotiation.
     S2S_STREAM_ERRORS: LabelledCounter = Counter "hearth_s2s_stream_errors_total" [STREAM_ERROR];
-    /// Stanzas from other domains.
+    /// Stanzas received from remote servers.
     S2S_STANZAS_RECEIVED: Counter = Counter "hearth_s2s_stanzas_received_total";
-    /// Stanzas for other domains, delivered or not.
+    /// Stanzas routed to remote servers, whether or not they were delivered.
     S2S_STANZAS_SENT: Counter = Counter "hearth_s2s_stanzas_sent_total";
-    /// Streams of components that ended with an error during their handshake.
+    /// Component streams that failed during the handshake.
     COMPONENT_NEGOTIATIONS_FAILED: LabelledCounter =
         Counter "hearth_component_negotiations_failed_total" [STREAM_ERROR];
-    /// Stanzas from components.
+    /// Stanzas received from components.
     COMPONENT_STANZAS_RECEIVED: Counter = Counter "hearth_component_stanzas_received_total";
-    /// Stanzas for components, delivered or not.
+    /// Stanzas routed to components, whether or not they were delivered.
     COMPONENT_STANZAS_SENT: Counter = Counter "hearth_component_stanzas_sent_total";
 
     // Cluster
 
-    /// Times that this server was cut off from the cluster, and stopped serving clients.
+    /// Number of times this node lost contact with the cluster and fenced itself, ceasing to serve clients.
     CLUSTER_FENCED: Counter = Counter "hearth_cluster_fenced_total";
-    /// Times that stored messages were delivered to a session first, so that a message from another server kept its
-    /// order.
+    /// Number of times a session's stored backlog was delivered ahead of a message from a peer to preserve ordering.
     CLUSTER_BACKLOGS_FETCHED: Counter = Counter "hearth_cluster_backlogs_fetched_total";
-    /// Stanzas that were routed again because their session had moved or ended.
+    /// Stanzas rerouted because their session had moved or ended.
     CLUSTER_STANZAS_REROUTED: Counter = Counter "hearth_cluster_stanzas_rerouted_total";
-    /// Messages for other servers of the cluster that were refused because the queue of their link was full.
+    /// Messages to peers rejected because the link's queue was full.
     CLUSTER_MESSAGES_REFUSED: Counter = Counter "hearth_cluster_messages_refused_total";
-    /// Messages from other servers of the cluster that this version could not read.
+    /// Messages from peers that this version could not decode.
     CLUSTER_FRAMES_UNREADABLE: Counter = Counter "hearth_cluster_frames_unreadable_total";
-    /// Control messages of the cluster that were dropped because too many were waiting. Their senders repeat them.
+    /// Cluster control messages dropped because the queue was full. Senders retransmit them.
     CLUSTER_INPUTS_DROPPED: Counter = Counter "hearth_cluster_inputs_dropped_total";
-    /// Failures while a change of the cluster's members was handled.
+    /// Errors while handling cluster membership changes.
     CLUSTER_EVENT_FAILURES: Counter = Counter "hearth_cluster_event_failures_total";
-    /// Connections to the cluster port that were refused.
+    /// Connections rejected on the cluster port.
     CLUSTER_STRANGERS: LabelledCounter = Counter "hearth_cluster_strangers_total" [STRANGER];
-    /// Multicast announcements that were ignored.
+    /// Multicast announcements ignored.
     CLUSTER_BEACONS_REFUSED: LabelledCounter = Counter "hearth_cluster_beacons_refused_total" [BEACON_REFUSAL];
 
     // Database
 
-    /// Time until the queued messages are written and a simple query is answered: median of the last 18 seconds.
+    /// Median database latency over the last 18 seconds: the time to write the queued messages and run a simple query.
     DATABASE_WAIT: Gauge = Gauge "hearth_database_wait_seconds";
-    /// Times that this server has changed to another host of `database.url`.
+    /// Number of times this node failed over to another database server in `database.url`.
     DATABASE_FAILOVERS: Counter = Counter "hearth_database_failovers_total";
-    /// Times that the database was found to lack changes which it had confirmed, as after a failover to a standby that
-    /// was behind.
+    /// Number of times the database was found to have lost acknowledged commits, for example after failover to a
+    /// lagging standby.
     DATABASE_COMMITS_LOST: Counter = Counter "hearth_database_lost_commits_total";
-    /// Database errors while stanzas were handled.
+    /// Database errors while handling stanzas.
     DATABASE_ERRORS: Counter = Counter "hearth_database_errors_total";
-    /// Duration of the commits that store messages.
+    /// Commit latency of the message log.
     LOG_COMMIT_TIME: Histogram = Histogram "hearth_database_log_commit_seconds";
-    /// Rows for the message log. A row is one message of one account or chat room.
+    /// Rows submitted to the message log. Each row is one message for one account or room.
     LOG_ROWS: LabelledCounter = Counter "hearth_database_log_rows_total" [OUTCOME];
-    /// Times that the queue of the message log was full.
+    /// Number of times the message log's write queue was full.
     LOG_FULL: Counter = Counter "hearth_database_log_full_total";
-    /// Commits of the message log that collided with another transaction, and were repeated.
+    /// Message log commits retried after a conflict with another transaction.
     LOG_COLLISIONS: Counter = Counter "hearth_database_log_collisions_total";
-    /// Acknowledgements that were not stored because too many were waiting. Their messages may be delivered again.
+    /// Acks not stored because the queue was full. The affected messages may be redelivered.
     LOG_ACKNOWLEDGEMENTS_DROPPED: Counter = Counter "hearth_database_log_acknowledgements_dropped_total";
 
     // Process
 
-    /// Time that a task waits for the processor: median of the last 18 seconds.
+    /// Median time a task waited for a CPU over the last 18 seconds.
     PROCESSOR_WAIT: Gauge = Gauge "hearth_processor_wait_seconds";
-    /// Tasks that ended with an internal error. The log has its place in the code.
+    /// Tasks that panicked. The source location is logged.
     PANICS: Counter = Counter "hearth_panics_total";
-    /// Log lines that were dropped because the output was too slow.
+    /// Log lines dropped because the output could not keep up.
     LOG_LINES_DROPPED: Counter = Counter "hearth_log_lines_dropped_total";
 }
 

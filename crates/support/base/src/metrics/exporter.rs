@@ -1,4 +1,4 @@
-//! The metrics in Prometheus' text format.
+//! Exports metrics in the Prometheus text format.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -13,31 +13,33 @@ use crate::metrics::{
     metric::{METADATA, key},
 };
 
-/// Upper bounds of the histograms' buckets, in seconds.
+/// Histogram bucket upper bounds, in seconds.
 const BUCKETS: [f64; 14] = [
     0.000_1, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
 
-/// Keeps the counted metrics of this process. Clones share them.
+/// A cloneable handle to the process-wide metrics recorder.
 #[derive(Clone)]
 pub struct Exporter(PrometheusHandle);
 
-/// Error when the process has an exporter already.
+/// Error returned when an exporter is already installed.
 #[derive(Debug, thiserror::Error)]
-#[error("this process records its metrics already")]
+#[error("a metrics recorder is already installed")]
 pub struct ExporterError;
 
-/// Values of the measured metrics, for one request. The library cannot forget a series, as that of a server which has
-/// left the cluster. So these values are not kept in it.
+/// Metric values sampled for a single scrape.
+///
+/// These bypass the recorder because it cannot remove a series, such as one for a node that has left the cluster.
 #[derive(Debug, Default)]
 pub struct Scrape(BTreeMap<&'static str, BTreeMap<String, f64>>);
 
 impl Exporter {
-    /// Starts to record. All series begin with 0, so that a rule sees their first event. Call it before anything is
-    /// counted.
+    /// Installs the global recorder. Must be called before any metric is recorded.
+    ///
+    /// All series are initialized to 0 so that Prometheus rules can detect their first event.
     ///
     /// # Errors
-    /// If it was called before.
+    /// Fails if a recorder is already installed.
     pub fn install() -> Result<Self, ExporterError> {
         let recorder = recorder();
         let handle = recorder.handle();
@@ -45,19 +47,19 @@ impl Exporter {
         Ok(Self(handle))
     }
 
-    /// Moves recorded durations into their buckets. Call it every few seconds: otherwise they pile up while nobody
-    /// fetches the metrics.
+    /// Drains buffered histogram samples into their buckets. Call this every few seconds, or samples accumulate until
+    /// the next scrape.
     pub fn upkeep(&self) {
         self.0.run_upkeep();
     }
 
-    /// All metrics in Prometheus' text format.
+    /// Renders all metrics in the Prometheus text format.
     #[must_use]
     pub fn render(&self, scrape: &Scrape) -> String {
         let mut text = self.0.render();
         for metric in MEASURED {
             let (name, help, kind) = (metric.name, sanitize_description(metric.help()), metric.kind.as_str());
-            // Writing to a string does not fail.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
             for (labels, value) in scrape.0.get(name).into_iter().flatten() {
                 let _ = writeln!(text, "{name}{labels} {value}");
@@ -73,7 +75,7 @@ impl Scrape {
         self.set_for(metric, [], value);
     }
 
-    /// Sets the value of the series with these values of the labels, in the order of their declaration.
+    /// Sets the value of one series. `labels` holds the label values in declaration order.
     pub fn set_for<const LABELS: usize>(
         &mut self,
         metric: &Measured<LABELS>,
@@ -82,7 +84,7 @@ impl Scrape {
     ) {
         let pairs = metric.0.labels.iter().zip(labels).map(|(label, value)| {
             let is_listed = label.values.is_empty() || label.values.contains(&value);
-            debug_assert!(is_listed, "{} does not list {value}", metric.0.name);
+            debug_assert!(is_listed, "{} does not declare the label value {value}", metric.0.name);
             format!("{}=\"{}\"", label.name, sanitize_label_value(value))
         });
         let labels = match LABELS {
@@ -95,12 +97,12 @@ impl Scrape {
 
 fn recorder() -> PrometheusRecorder {
     let builder = PrometheusBuilder::new().set_buckets(&BUCKETS);
-    let recorder = builder.expect("there are buckets").build_recorder();
+    let recorder = builder.expect("the bucket list is not empty").build_recorder();
     COUNTED.iter().for_each(|metric| register(&recorder, metric));
     recorder
 }
 
-/// Creates all series of a counted metric, with its help text.
+/// Registers a counted metric's help text and all of its declared series.
 fn register(recorder: &PrometheusRecorder, metric: &Declaration) {
     let (name, help) = (metric.name, metric.help().into());
     match (metric.kind, metric.labels.first()) {

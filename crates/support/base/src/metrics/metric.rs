@@ -1,41 +1,41 @@
-//! Types of metrics, and the macro that declares them.
+//! Metric types and the `declare!` macro.
 
 use std::time::Duration;
 
 use metrics::{Key, Level, Metadata, with_recorder};
 
-/// The library wants to know where a metric is recorded. The exporter does not use that.
+/// Placeholder call-site metadata, which the `metrics` crate requires but the exporter ignores.
 pub(super) const METADATA: Metadata<'static> = Metadata::new("hearth", Level::INFO, None);
 
-/// Description of a metric.
+/// Static description of a metric.
 #[derive(Debug, Clone, Copy)]
 pub struct Declaration {
     /// Name in `/metrics`.
     pub name: &'static str,
     /// Type in `/metrics`.
     pub kind: Kind,
-    /// Labels of its series.
+    /// Labels that distinguish the metric's series.
     pub labels: &'static [Label],
     pub(super) doc: &'static str,
 }
 
-/// Type of a metric, as Prometheus knows it.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Grows from the start of the process.
+    /// Increases monotonically for the lifetime of the process.
     Counter,
-    /// Rises and falls.
+    /// Can go up and down.
     Gauge,
-    /// Durations in seconds, in buckets.
+    /// A bucketed distribution of durations, in seconds.
     Histogram,
 }
 
-/// A label. Its values never come from a client or from another domain, so their number is bounded.
+/// A metric label. To bound cardinality, values never come from clients or remote servers.
 #[derive(Debug, Clone, Copy)]
 pub struct Label {
-    /// Name of the label.
+    /// Label name in `/metrics`.
     pub name: &'static str,
-    /// All its values. Empty if they are names, such as those of the servers in a cluster.
+    /// All possible values, or empty if they are not known in advance, as with node names.
     pub values: &'static [&'static str],
 }
 
@@ -50,35 +50,35 @@ pub struct Counter {
 #[derive(Debug)]
 pub struct LabelledCounter(Declaration);
 
-/// A gauge that the code keeps up to date.
+/// A gauge that is updated whenever its value changes.
 #[derive(Debug)]
 pub struct Gauge(Declaration);
 
-/// A gauge with one label, which the code keeps up to date.
+/// A gauge with one label, updated whenever its value changes.
 #[derive(Debug)]
 pub struct LabelledGauge(Declaration);
 
-/// One series of a [`LabelledCounter`], looked up once.
+/// A cached handle to one series of a [`LabelledCounter`].
 pub struct CounterSeries(metrics::Counter);
 
-/// One series of a [`LabelledGauge`], looked up once.
+/// A cached handle to one series of a [`LabelledGauge`].
 pub struct GaugeSeries(metrics::Gauge);
 
 /// A histogram of durations.
 #[derive(Debug)]
 pub struct Histogram(Declaration);
 
-/// A counter or gauge with this number of labels, whose values are given to a [`Scrape`](crate::metrics::Scrape).
+/// A counter or gauge with `LABELS` labels, sampled into a [`Scrape`](crate::metrics::Scrape).
 #[derive(Debug)]
 pub struct Measured<const LABELS: usize>(pub(super) Declaration);
 
-/// Value of a metric. A duration counts in seconds, `true` is 1.
+/// A type usable as a metric value. Durations convert to seconds, and `true` to 1.
 pub trait Number {
-    /// The value as Prometheus stores it.
+    /// Converts to a Prometheus sample value.
     fn to_f64(self) -> f64;
 }
 
-/// Declares metrics, and the list of them. The doc comment of a metric is its help text.
+/// Declares a constant for each metric and a list of all declarations. Doc comments become the help text.
 macro_rules! declare {
     ($list:ident; $($(#[doc = $doc:literal])+ $id:ident: $type:ty = $kind:ident $name:literal $([$($label:expr),+])?;)+) => {
         $(
@@ -100,13 +100,13 @@ macro_rules! declare {
 pub(super) use declare;
 
 impl Declaration {
-    /// Help text, in one line.
+    /// Returns the help text as a single line.
     #[must_use]
     pub fn help(&self) -> &'static str {
         self.doc.trim_start()
     }
 
-    /// Stops the compiler if a declaration does not fit its type.
+    /// Asserts at compile time that the declaration matches its Rust type.
     const fn checked(self, kind: Kind, labels: usize) -> Self {
         assert!(self.kind as u8 == kind as u8 && self.labels.len() == labels);
         self
@@ -114,7 +114,7 @@ impl Declaration {
 }
 
 impl Kind {
-    /// Name in Prometheus' text format.
+    /// Returns the type name used in the Prometheus text format.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -138,12 +138,13 @@ impl Counter {
         self.add(1);
     }
 
-    /// Adds a number.
+    /// Increases the counter by the given amount.
     pub fn add(self, more: u64) {
         self.handle().increment(more);
     }
 
-    /// Takes over a total that is counted elsewhere. A lower one is ignored: Prometheus would take it for a restart.
+    /// Sets the counter to a total tracked elsewhere. Lower values are ignored, since Prometheus would treat them as a
+    /// counter reset.
     pub fn raise_to(self, total: u64) {
         self.handle().absolute(total);
     }
@@ -158,21 +159,21 @@ impl LabelledCounter {
         Self(declaration.checked(Kind::Counter, 1))
     }
 
-    /// The series with this value of the label.
+    /// Returns the series for a declared label value.
     ///
     /// # Panics
-    /// In a debug build, if the declaration does not list the value. Its series would be missing until its first event.
+    /// Panics in debug builds if `value` is undeclared, because its series would be missing until the first event.
     #[must_use]
     pub fn with(&self, value: &'static str) -> Counter {
         let (name, label) = (self.0.name, self.0.labels[0]);
-        debug_assert!(label.values.contains(&value), "{name} does not list {value}");
+        debug_assert!(label.values.contains(&value), "{name} does not declare the label value {value}");
         Counter {
             name,
             label: Some((label.name, value)),
         }
     }
 
-    /// The series with this name as the value of the label. It is created if it does not exist.
+    /// Returns the series whose label value is `name`, creating it if necessary.
     #[must_use]
     pub fn series(&self, name: &'static str) -> CounterSeries {
         let key = key(self.0.name, Some((self.0.labels[0].name, name)));
@@ -192,7 +193,7 @@ impl LabelledGauge {
         Self(declaration.checked(Kind::Gauge, 1))
     }
 
-    /// The series with this name as the value of the label. It is created if it does not exist.
+    /// Returns the series whose label value is `name`, creating it if necessary.
     #[must_use]
     pub fn series(&self, name: &'static str) -> GaugeSeries {
         let key = key(self.0.name, Some((self.0.labels[0].name, name)));
@@ -201,12 +202,12 @@ impl LabelledGauge {
 }
 
 impl GaugeSeries {
-    /// Adds a number.
+    /// Increases the gauge by the given amount.
     pub fn add(&self, more: usize) {
         self.0.increment(more.to_f64());
     }
 
-    /// Subtracts a number.
+    /// Decreases the gauge by the given amount.
     pub fn subtract(&self, less: usize) {
         self.0.decrement(less.to_f64());
     }
@@ -242,7 +243,7 @@ impl Histogram {
         Self(declaration.checked(Kind::Histogram, 0))
     }
 
-    /// Adds a duration.
+    /// Records one observation.
     pub fn record(&self, duration: Duration) {
         with_recorder(|recorder| recorder.register_histogram(&key(self.0.name, None), &METADATA)).record(duration);
     }
@@ -258,7 +259,7 @@ pub(super) const fn label(name: &'static str, values: &'static [&'static str]) -
     Label { name, values }
 }
 
-/// Key of a series in the library.
+/// Builds the recorder's key for a series.
 pub(super) fn key(name: &'static str, label: Option<(&'static str, &'static str)>) -> Key {
     match label {
         Some((label, value)) => Key::from_parts(name, vec![metrics::Label::from_static_parts(label, value)]),

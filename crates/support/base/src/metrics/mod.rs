@@ -1,12 +1,12 @@
-//! All metrics of the server. Each is declared once, with its help text, and can be recorded only through that
-//! declaration. The reference in the manual is generated from the declarations.
+//! Prometheus metrics.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | metrics that the code records when something happens | `counted` |
-//! | metrics that are read when Prometheus asks for them | `measured` |
-//! | types of both | `metric` |
-//! | Prometheus' text format | `exporter` |
+//! Each metric is declared once, with its help text, and can only be recorded through that declaration. The manual's
+//! metrics reference is generated from the declarations.
+//!
+//! - `counted`: metrics updated as events occur
+//! - `measured`: metrics sampled at scrape time
+//! - `metric`: metric types and the declaration macro
+//! - `exporter`: the Prometheus text format
 
 mod counted;
 mod exporter;
@@ -21,7 +21,7 @@ pub use metric::{
     Measured, Number,
 };
 
-/// Declarations of all metrics, sorted by name.
+/// Returns all metric declarations, sorted by name.
 #[must_use]
 pub fn declarations() -> Vec<Declaration> {
     let mut all = [COUNTED, MEASURED].concat();

@@ -1,4 +1,5 @@
-//! The wire format, in postcard: a request follows its name, and a response is a `Result` with a [`Refusal`].
+//! The postcard wire format. A request is prefixed with its name, and a response is a `Result` whose error type is
+//! [`Refusal`].
 
 use bytes::Bytes;
 use i18n::{Text, text};
@@ -6,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rpc::{Request, RpcError};
 
-/// The errors that the receiver reports.
+/// An error reported by the receiving node.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Refusal {
     Unknown,
@@ -25,7 +26,7 @@ pub fn encode_request<R: Request>(request: &R) -> Bytes {
     encode(&(R::NAME, request))
 }
 
-/// Decodes what the transport has received from `node`.
+/// Decodes the response that the transport received from `node`.
 ///
 /// # Errors
 ///
@@ -37,7 +38,7 @@ pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>)
         Some(Err(Refusal::Failed(why))) => Err(RpcError::Failed(why)),
         Some(Err(Refusal::Unknown)) => Err(RpcError::Unknown),
         // The handler may have run, so the caller must not treat the request as unhandled.
-        None => Err(RpcError::Failed(text!("the response is malformed"))),
+        None => Err(RpcError::Failed(text!("malformed response"))),
     }
 }
 
@@ -52,12 +53,12 @@ pub fn encode(value: &impl Serialize) -> Bytes {
     to_vec(value).into()
 }
 
-/// Like [`encode`], for a payload inside another message.
+/// Like [`encode`], but returns a `Vec` for embedding in another message.
 pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data can be serialised")
+    postcard::to_allocvec(value).expect("plain data is always serializable")
 }
 
-/// Decodes a value from `node`. A failure is counted and logged.
+/// Decodes a value received from `node`, counting and logging any failure.
 #[must_use]
 pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
     postcard::from_bytes(bytes)
@@ -69,7 +70,7 @@ fn report(node: u64, expected: &str, error: &postcard::Error) {
     crate::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
     tracing::warn!(
         target: "cluster", node, expected, %error,
-        "could not decode a frame from another node; check that all nodes run the same version"
+        "failed to decode a frame from a peer; check that all nodes run the same version"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Dispatch of incoming requests by name.
+//! Dispatches incoming requests by name.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -12,20 +12,20 @@ use crate::rpc::{
     codec::{Refusal, decode, encode},
 };
 
-/// The request handlers of one node. Clones share them.
+/// A node's registry of request handlers. Clones share the registry.
 #[derive(Clone, Default)]
 pub struct Handlers {
     own: Arc<RwLock<HashMap<&'static str, Handler>>>,
     parent: Option<Arc<Self>>,
 }
 
-/// Returns `None` if the request is malformed.
+/// A type-erased handler, which returns `None` if the request is malformed.
 type Handler = Arc<dyn Fn(u64, &[u8]) -> Option<PendingResponse> + Send + Sync>;
 type PendingResponse = BoxFuture<'static, Bytes>;
 
 impl Handlers {
-    /// Returns a set that also dispatches to this one. Its handlers may hold the owner of this set without creating a
-    /// reference cycle.
+    /// Creates a registry that falls back to this one. The child's handlers can hold this registry's owner without
+    /// creating a reference cycle.
     #[must_use]
     pub fn child(&self) -> Self {
         Self {
@@ -34,11 +34,11 @@ impl Handlers {
         }
     }
 
-    /// Registers the handler of a request. Its first argument is the calling node.
+    /// Registers the handler for `R`. The handler's first argument is the ID of the calling node.
     ///
     /// # Panics
     ///
-    /// If a request with this name already has a handler.
+    /// Panics if a handler is already registered under the same name.
     pub fn register<R, F>(&self, handle: impl Fn(u64, R) -> F + Send + Sync + 'static)
     where
         R: Request,
@@ -50,15 +50,15 @@ impl Handlers {
                 async move { encode(&handling.await.map_err(Refusal::Failed)) },
             ))
         };
-        assert!(self.find(R::NAME).is_none(), "request {} has two handlers", R::NAME);
+        assert!(self.find(R::NAME).is_none(), "duplicate handler for request {}", R::NAME);
         self.own.write().insert(R::NAME, Arc::new(handler));
     }
 
-    /// Registers an infallible handler without keeping its `state` alive. Requests fail once that is dropped.
+    /// Registers an infallible handler that holds `state` weakly. Requests fail once `state` has been dropped.
     ///
     /// # Panics
     ///
-    /// Like [`Self::register`].
+    /// Panics under the same conditions as [`Self::register`].
     pub fn register_weak<S, R, F>(&self, state: &Arc<S>, handle: impl Fn(Arc<S>, u64, R) -> F + Send + Sync + 'static)
     where
         S: Send + Sync + 'static,
@@ -71,7 +71,7 @@ impl Handlers {
             async move {
                 match handling {
                     Some(handling) => Ok(handling.await),
-                    None => Err(text!("it is stopping")),
+                    None => Err(text!("the node is shutting down")),
                 }
             }
         });
@@ -117,7 +117,7 @@ mod tests {
 
     fn respond(handlers: &Handlers, request: &'static [u8]) -> Bytes {
         let handling = handlers.handle(1, Bytes::from_static(request));
-        handling.now_or_never().expect("the handler does not wait")
+        handling.now_or_never().expect("the handler completes immediately")
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //! 2. Register its handler in the node's [`Handlers`].
 //! 3. Call it with `Context::call` in routing code, or with `Cluster::call` elsewhere.
 //!
-//! Requests are handled concurrently. One that times out may still run, and one may run twice after a reconnect.
-//! Traffic that needs ordering instead of a response is a one-way [`Message`].
+//! Requests are handled concurrently. A request that times out may still run, and a request may run twice after a
+//! reconnect. Use a one-way [`Message`] for traffic that needs ordering rather than a response.
 //!
 //! This module has no transport, so that the router does not depend on Raft and tests can substitute the network.
 
@@ -22,9 +22,9 @@ pub use crate::{message, requests};
 
 /// A request to another node. Implement it with [`requests!`].
 pub trait Request: Serialize + DeserializeOwned + Send + 'static {
-    /// Name on the wire. Never reused for another request.
+    /// Identifies the request on the wire. Must never be reused for a different request.
     const NAME: &'static str;
-    /// What the handler returns.
+    /// The type returned by the handler.
     type Response: Serialize + DeserializeOwned + Send + 'static;
 }
 
@@ -68,12 +68,12 @@ macro_rules! message {
     };
 }
 
-/// Why a node returned no response.
+/// An error from a request to another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
     /// The node did not respond in time. It may still handle the request.
     Timeout,
-    /// The node is not a member, or no longer one.
+    /// The node is not, or is no longer, a cluster member.
     Gone,
     /// The node has no handler for the request, or cannot decode it.
     Unknown,
@@ -84,9 +84,9 @@ pub enum RpcError {
 impl Translatable for RpcError {
     fn text(&self) -> Text {
         match self {
-            Self::Timeout => text!("it did not answer in time"),
-            Self::Gone => text!("it is not a member of the cluster"),
-            Self::Unknown => text!("its version does not support this request"),
+            Self::Timeout => text!("the request timed out"),
+            Self::Gone => text!("the node is not a cluster member"),
+            Self::Unknown => text!("the node's version does not support this request"),
             Self::Failed(why) => why.clone(),
         }
     }

@@ -1,19 +1,19 @@
-//! Definitions of all system properties.
+//! The registry of all properties.
 
 use std::ops::Deref;
 
 use crate::settings::{Declaration, Kind, Properties, Value};
 
-/// A system property: a setting that is stored in the database and can be changed while the server runs.
+/// A registered property: a setting that is stored in the database and can be changed at runtime.
 #[derive(Debug, Clone)]
 pub struct Definition {
-    /// Name, texts and allowed values.
+    /// Name, help text and allowed values.
     pub declaration: Declaration,
-    /// Place in the order of the declarations.
+    /// Zero-based position in declaration order.
     pub place: usize,
-    /// Default value.
+    /// Value used while the property is unset.
     pub default: Value,
-    /// Whether the value is a secret: encrypted in the database and never shown.
+    /// Whether the value is encrypted in the database and never displayed.
     pub is_secret: bool,
 }
 
@@ -25,7 +25,7 @@ impl Deref for Definition {
     }
 }
 
-/// Whether a setting is a secret by its name. The last word decides.
+/// Returns whether the last segment of `name` marks the value as a secret, as in `ldap.bind_password`.
 #[must_use]
 pub fn is_secret_name(name: &str) -> bool {
     const WORDS: [&str; 5] = ["password", "passphrase", "secret", "secrets", "token"];
@@ -33,26 +33,26 @@ pub fn is_secret_name(name: &str) -> bool {
     last.is_some_and(|last| WORDS.contains(&last))
 }
 
-/// Time when a change takes effect.
+/// Determines when a property change takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applies {
     /// Immediately.
     Live,
-    /// At the next start.
+    /// After the next restart.
     Restart,
 }
 
-/// All system properties.
+/// All property definitions, sorted by name.
 #[derive(Debug, Clone, Default)]
 pub struct Catalogue {
     definitions: Vec<Definition>,
 }
 
 impl Catalogue {
-    /// Adds the properties of these settings.
+    /// Registers the properties declared by `S`.
     ///
     /// # Panics
-    /// If a range has numbers that its field cannot hold.
+    /// Panics if a declared range does not fit the field's type.
     #[must_use]
     pub fn with<S: Properties>(mut self) -> Self {
         S::default().visit(&mut |declaration, field| {
@@ -69,7 +69,7 @@ impl Catalogue {
         self
     }
 
-    /// Adds one property.
+    /// Registers a single property.
     pub fn add(&mut self, declaration: Declaration, default: Value) {
         let definition = Definition {
             declaration,
@@ -87,12 +87,12 @@ impl Catalogue {
         self.definitions.iter().find(|definition| definition.name == name)
     }
 
-    /// All properties by name.
+    /// Iterates over all properties, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Definition> {
         self.definitions.iter()
     }
 
-    /// Names of all properties.
+    /// Iterates over all property names in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.definitions.iter().map(|definition| definition.name)
     }

@@ -1,4 +1,4 @@
-//! The current values of the properties. Each part of the server asks for its settings once, and then gets every change.
+//! Current property values. Each subsystem subscribes to its settings once and then sees every change.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 use crate::settings::{Properties, Values};
 
-/// Settings that may change at any time.
+/// A shared handle to settings, which are replaced atomically when a property changes.
 pub type Live<S> = Arc<ArcSwap<S>>;
 
-/// The current values of all properties. Clones share them.
+/// The current values of all properties. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Current(Arc<Mutex<State>>);
 
@@ -23,19 +23,19 @@ struct State {
 type Listener = Box<dyn Fn(&Values) + Send>;
 
 impl Current {
-    /// The settings as they are now.
+    /// Returns a snapshot of the settings.
     #[must_use]
     pub fn read<S: Properties>(&self) -> S {
         self.0.lock().values.read()
     }
 
-    /// Settings that are always up to date.
+    /// Returns a handle that always holds the latest settings.
     #[must_use]
     pub fn live<S: Properties + Send + Sync + 'static>(&self) -> Live<S> {
         self.live_from(Values::read)
     }
 
-    /// The same, for settings that are made from the properties of several crates.
+    /// Like `live`, but for settings derived from the properties of several crates.
     pub fn live_from<S: Default + Send + Sync + 'static>(&self, make: fn(&Values) -> S) -> Live<S> {
         let live = Live::default();
         let shared = Arc::clone(&live);
@@ -43,15 +43,16 @@ impl Current {
         live
     }
 
-    /// Calls `listener` now and after each change. Listeners are called in the order in which they were added. They must
-    /// not use this [`Current`].
+    /// Calls `listener` immediately and after every change.
+    ///
+    /// Listeners run in registration order with the lock held, so they must not call back into this [`Current`].
     pub fn apply(&self, listener: impl Fn(&Values) + Send + 'static) {
         let mut state = self.0.lock();
         listener(&state.values);
         state.listeners.push(Box::new(listener));
     }
 
-    /// Replaces the values, and gives them to all who have asked for settings.
+    /// Replaces all values and notifies the listeners.
     pub fn replace(&self, values: Values) {
         let mut state = self.0.lock();
         state.listeners.iter().for_each(|listener| listener(&values));

@@ -18,7 +18,7 @@ pub enum Effect {
     LastingAccess,
     /// Exposes password keys or backups, or offers a way to log in as an owner, who can download them.
     FullControl,
-    /// Makes the server connect to an address that an administrator chooses.
+    /// Makes the server connect to a destination chosen by an administrator.
     Outbound,
 }
 

@@ -1,4 +1,4 @@
-//! Types of settings, and parsing of their values.
+//! Value types, parsing and validation.
 
 use std::{fmt, ops::RangeInclusive};
 
@@ -6,36 +6,36 @@ use i18n::{StaticText, Text, Translatable, text};
 
 use crate::settings::Value;
 
-/// Type of a setting.
+/// The type of a setting, including its allowed values.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     /// `true` or `false`.
     Bool,
-    /// An integer in this range, both ends included.
+    /// An integer in an inclusive range.
     Int {
-        /// Minimum.
+        /// Smallest allowed value.
         min: i64,
-        /// Maximum.
+        /// Largest allowed value.
         max: i64,
     },
-    /// One of the words that this function returns, each with its label.
+    /// One of a fixed set of keywords. The function returns `(keyword, label)` pairs.
     Choice(fn() -> Vec<(&'static str, StaticText)>),
-    /// A text that passes the check.
+    /// A string that passes the check.
     Text(Check),
-    /// A list of texts that each pass the check; may be empty.
+    /// A possibly empty list of strings that each pass the check.
     List(Check),
 }
 
-/// Check for a text.
+/// A validator for string values.
 #[derive(Clone, Copy)]
 pub struct Check {
-    /// Description of the allowed texts, as a plural noun: "absolute file names".
+    /// Describes the allowed strings as a plural noun phrase, such as "absolute paths".
     pub allowed: StaticText,
-    /// Function that checks a text.
+    /// Returns whether a string is valid.
     pub is_allowed: fn(&str) -> bool,
 }
 
-/// Error for a value that is not allowed. Its text does not repeat the value, which may be a secret.
+/// A validation error. The message omits the rejected value, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct BadValue {
     /// Description of the allowed values.
@@ -48,11 +48,11 @@ impl Translatable for BadValue {
     }
 }
 
-/// Upper limit for the length of a list.
+/// Maximum number of entries in a list.
 const LIST_MAX: usize = 256;
 
 impl Kind {
-    /// An integer in this range.
+    /// Creates an integer type restricted to `range`.
     #[must_use]
     pub const fn number(range: RangeInclusive<i64>) -> Self {
         Self::Int {
@@ -60,10 +60,11 @@ impl Kind {
             max: *range.end(),
         }
     }
-    /// Parses the text form of environment variables, flags and properties. Lists are separated by commas.
+
+    /// Parses the string form used by environment variables, flags and properties. Lists are comma-separated.
     ///
     /// # Errors
-    /// If the text does not fit the type.
+    /// Fails if `text` is not a valid value of this type.
     pub fn parse(self, text: &str) -> Result<Value, BadValue> {
         let value = match self {
             Self::Bool => text.parse().ok().map(Value::Bool),
@@ -74,10 +75,10 @@ impl Kind {
         self.accept(value.ok_or_else(|| self.refusal())?)
     }
 
-    /// Checks a value from a typed source such as TOML or JSON.
+    /// Validates a value from a typed source such as TOML or JSON.
     ///
     /// # Errors
-    /// If it is of another type or out of range.
+    /// Fails if the value has the wrong type or is not allowed.
     pub fn accept(self, value: Value) -> Result<Value, BadValue> {
         let is_allowed = match (self, &value) {
             (Self::Bool, Value::Bool(_)) => true,
@@ -98,7 +99,7 @@ impl Kind {
 }
 
 impl Translatable for Kind {
-    /// Description of the allowed values.
+    /// Describes the allowed values.
     fn text(&self) -> Text {
         match self {
             Self::Bool => text!("true and false"),

@@ -1,16 +1,14 @@
-//! Settings: their types and ranges, and system properties, which can change while the server runs.
+//! Typed settings and properties, which can change at runtime.
 //!
-//! A property is declared once, at the field that holds it: see [`Properties`]. `crates/support/README.md` shows
+//! Each property is declared once, on the field that holds it; see [`Properties`]. `crates/support/README.md` explains
 //! how to add one.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | declaring properties | `properties` |
-//! | what an operation or a change can lead to | `effect` |
-//! | their current values, for the parts of the server | `current` |
-//! | the list of all properties | `catalogue` |
-//! | allowed values; a value | `kind`; `value` |
-//! | conversions between values and fields | `slot` |
+//! - `properties`: property declarations
+//! - `effect`: security-relevant effects of operations and changes
+//! - `current`: current values and change notification
+//! - `catalogue`: the registry of all properties
+//! - `kind`, `value`: value types and validation
+//! - `slot`: conversions between values and struct fields
 
 mod catalogue;
 mod current;
@@ -32,10 +30,10 @@ pub use properties::{Declaration, Properties, Values};
 pub use slot::{AsList, AsText, Choice, Closed, Slot};
 pub use value::Value;
 
-/// A day in seconds, for ranges.
+/// Seconds per day, for use in property ranges.
 pub const DAY: i64 = 86_400;
 
-/// Check for names, keys and similar texts.
+/// Accepts short ASCII strings without whitespace, such as names and keys.
 pub const SHORT: Check = Check {
     allowed: StaticText("strings of up to 200 letters, digits and symbols"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),

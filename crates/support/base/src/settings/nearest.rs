@@ -1,9 +1,9 @@
-//! Suggestions for misspelt names.
+//! Suggestions for misspelled names.
 
 /// Minimum Jaro–Winkler similarity for a useful suggestion.
 const LIKE: f64 = 0.8;
 
-/// Finds the most similar name in `known`.
+/// Returns the entry in `known` most similar to `name`, or `None` if none is close enough.
 #[must_use]
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known

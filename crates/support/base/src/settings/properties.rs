@@ -1,4 +1,4 @@
-//! Declaration of system properties, and their conversion to settings.
+//! Property declarations, and conversion of property values into settings structs.
 
 use std::collections::HashMap;
 
@@ -6,12 +6,12 @@ use i18n::StaticText;
 
 use crate::settings::{Applies, Effect, Kind, Slot, Value};
 
-/// Settings whose fields are system properties. Derive it:
+/// A settings struct whose fields are backed by properties. Implement it with the derive macro:
 ///
 /// ```
 /// #[derive(base::settings::Properties)]
 /// struct Settings {
-///     /// Occupants of one room. Administrators of the room may always enter.
+///     /// Maximum occupants per room. Room administrators can always join.
 ///     #[property("muc.max_occupants", "Maximum number of occupants", range = 2..=100_000)]
 ///     #[effects(none)]
 ///     #[default(2000)]
@@ -21,71 +21,71 @@ use crate::settings::{Applies, Effect, Kind, Slot, Value};
 /// assert_eq!(Settings::default().max_occupants, 2000);
 /// ```
 ///
-/// `#[property]` has the name and the label in the console. The first paragraph of the comment is the description for
-/// operators. The end of the name gives the unit: `_secs`, `_ms`, `_days`, `_bytes` or `_per_second`. A name that ends
-/// with `secret` or `password` makes the value [a secret](crate::settings::is_secret_name).
+/// `#[property]` takes the property name and its admin console label. The first paragraph of the doc comment becomes
+/// the help text. The name's suffix determines the unit: `_secs`, `_ms`, `_days`, `_bytes` or `_per_second`. A name
+/// ending in `secret` or `password` marks the value as [a secret](crate::settings::is_secret_name).
 ///
-/// | field | add |
+/// | Field | Additional arguments |
 /// |---|---|
-/// | `bool`, or an enum that is a [`Choice`](crate::settings::Choice) | nothing |
-/// | a number; a `Duration` in seconds | `range = 1..=10` |
-/// | a type with `FromStr` and `Display`; an `Option`, which is `None` for empty text | `text = ` and a [`Check`](crate::settings::Check) |
-/// | a `Vec` of such a type | `list = ` and a check |
-/// | a number in a struct of another crate | `part = ` and its field, `range`, and `description = "…"` |
-/// | one that is only read at the start | `restart` |
-/// | a text of several lines | `lines` |
-/// | one that only an operation may write | `managed_by = ` and a constant with its command |
-/// | a secret that is sent to a server | `sent_to = ` and a constant with the properties of that address |
+/// | `bool`, or an enum implementing [`Choice`](crate::settings::Choice) | none |
+/// | integer, or `Duration` in seconds | `range = 1..=10` |
+/// | `FromStr + Display` type, or `Option` (`None` if empty) | `text = CHECK`, with a [`Check`](crate::settings::Check) |
+/// | `Vec` of a `FromStr + Display` type | `list = CHECK` |
+/// | integer inside another crate's struct | `part = field`, `range` and `description = "…"` |
+/// | read only at startup | `restart` |
+/// | multi-line string | `lines` |
+/// | writable only by an operation | `managed_by = COMMAND`, a constant naming the command |
+/// | secret sent to another service | `sent_to = NAMES`, a constant listing the destination's properties |
 ///
-/// `#[effects(Outbound, LastingAccess)]` or `#[effects(none)]` declares the [`Effect`]s of a change. On the struct, it is
-/// the default for all fields, except that `none` covers only numbers. So this does not compile:
+/// `#[effects(Outbound, LastingAccess)]` or `#[effects(none)]` declares the [`Effect`]s of a change. On the struct, the
+/// attribute sets the default for all fields. Only numeric fields inherit `none`, so this does not compile:
 ///
 /// ```compile_fail
 /// #[derive(base::settings::Properties)]
 /// #[effects(none)]
 /// struct Settings {
-///     /// Gets a copy of every message.
+///     /// Receives a copy of every message.
 ///     #[property("mirror.server", "Mirror", text = base::settings::SHORT)]
 ///     server: String,
 /// }
 /// ```
 ///
-/// `#[properties]` marks a field that is such a struct itself. The derive also implements `Default`: a field without
-/// `#[default]` has the default of its type. Forms show properties in the order of their fields.
+/// `#[properties]` marks a nested settings struct. The macro also implements `Default`, using the type's default for
+/// fields without `#[default]`. Forms list properties in field order.
 pub trait Properties: Default {
     /// Calls `each` with every property and its field.
     fn visit(&mut self, each: &mut dyn FnMut(Declaration, &mut dyn Slot));
 }
 
-/// What `#[property]` says of a field.
+/// The metadata declared by a `#[property]` attribute.
 #[derive(Debug, Clone, Copy)]
 pub struct Declaration {
-    /// Name, as in `registration.enabled`.
+    /// Dotted name, such as `registration.enabled`.
     pub name: &'static str,
-    /// Label in forms.
+    /// Label shown in forms.
     pub label: StaticText,
-    /// Description for operators, in full sentences.
+    /// Help text for administrators, in full sentences.
     pub doc: StaticText,
     /// Type and range of the value.
     pub kind: Kind,
-    /// Time when a change takes effect.
+    /// Whether a change takes effect immediately or after a restart.
     pub applies: Applies,
-    /// Whether a text may have several lines.
+    /// Whether a string value may span multiple lines.
     pub has_lines: bool,
-    /// Effects of a change. They decide who may make it.
+    /// Effects of changing the property, which determine who may change it.
     pub effects: &'static [Effect],
-    /// The command whose operations maintain the value. If set, nobody can write the property directly.
+    /// The command that manages the value. If set, the property cannot be written directly.
     pub managed_by: Option<&'static str>,
-    /// For a secret, the properties that make up the address it is sent to, starting with the host name.
+    /// For a secret, the properties that determine where it is sent, starting with the hostname.
     pub sent_to: &'static [&'static str],
 }
 
-/// The values of properties at one time, by name.
+/// A snapshot of property values, keyed by name.
 #[derive(Debug, Clone, Default)]
 pub struct Values(pub HashMap<&'static str, Value>);
 
 impl Values {
-    /// Settings with these values. A property without a value has its default.
+    /// Builds a settings struct from these values, using the default for any that are missing or invalid.
     #[must_use]
     pub fn read<S: Properties>(&self) -> S {
         let mut settings = S::default();

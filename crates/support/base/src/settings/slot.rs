@@ -1,4 +1,4 @@
-//! Conversions between values and the fields of settings.
+//! Conversions between dynamically typed values and settings fields.
 
 use std::{fmt::Display, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
@@ -6,12 +6,12 @@ use i18n::StaticText;
 
 use crate::settings::{Kind, Value};
 
-/// A typed field that converts from and to [`Value`].
+/// A typed field that can be read and written as a [`Value`].
 pub trait Slot {
-    /// The value of the field.
+    /// Returns the field's current value.
     fn get(&self) -> Value;
 
-    /// Changes the field. `None` if the value does not fit its type.
+    /// Sets the field, or returns `None` if `value` cannot be converted to its type.
     fn set(&mut self, value: &Value) -> Option<()>;
 }
 
@@ -26,7 +26,7 @@ impl Slot for bool {
     }
 }
 
-macro_rules! whole_numbers {
+macro_rules! impl_slot_for_integers {
     ($($number:ty),*) => { $(
         impl Slot for $number {
             fn get(&self) -> Value {
@@ -41,9 +41,9 @@ macro_rules! whole_numbers {
     )* };
 }
 
-whole_numbers!(u8, u16, u32, u64, usize);
+impl_slot_for_integers!(u8, u16, u32, u64, usize);
 
-/// Whole seconds.
+/// Represented as whole seconds.
 impl Slot for Duration {
     fn get(&self) -> Value {
         Value::Int(i64::try_from(self.as_secs()).unwrap_or(i64::MAX))
@@ -66,7 +66,7 @@ impl Slot for String {
     }
 }
 
-/// Empty text is `None`.
+/// An empty string represents `None`.
 impl Slot for Option<String> {
     fn get(&self) -> Value {
         Value::Text(self.clone().unwrap_or_default())
@@ -90,7 +90,7 @@ impl Slot for PathBuf {
     }
 }
 
-/// Empty text is `None`.
+/// An empty string represents `None`.
 impl Slot for Option<PathBuf> {
     fn get(&self) -> Value {
         Value::Text(self.as_ref().map(|path| path.display().to_string()).unwrap_or_default())
@@ -134,7 +134,7 @@ impl Slot for Vec<SocketAddr> {
     }
 }
 
-/// A field that is printed and parsed as text.
+/// Adapts a field to a string value using `Display` and `FromStr`.
 pub struct AsText<'a, T>(pub &'a mut T);
 
 impl<T: FromStr + Display> Slot for AsText<'_, T> {
@@ -148,7 +148,7 @@ impl<T: FromStr + Display> Slot for AsText<'_, T> {
     }
 }
 
-/// A list whose entries are printed and parsed as text.
+/// Adapts a `Vec` to a list of strings using `Display` and `FromStr`.
 pub struct AsList<'a, T>(pub &'a mut Vec<T>);
 
 impl<T: FromStr + Display> Slot for AsList<'_, T> {
@@ -170,9 +170,9 @@ fn printed(entries: &[impl Display]) -> Value {
     Value::List(entries.iter().map(ToString::to_string).collect())
 }
 
-/// An enum that a property chooses from.
+/// An enum whose variants are a property's allowed values.
 pub trait Choice: Copy + PartialEq + 'static {
-    /// Every variant, with its word in the property and its label in forms.
+    /// Every variant, with its stored keyword and its form label.
     const ALL: &[(Self, &str, StaticText)];
 }
 
@@ -188,9 +188,9 @@ impl<T: Choice> Slot for T {
     }
 }
 
-/// A type that says by itself which values a property allows.
+/// A type with a closed set of values, so that its properties need no explicit range or check.
 #[diagnostic::on_unimplemented(
-    message = "a property of the type `{Self}` needs `range = …`, `text = …` or `list = …`",
+    message = "a property of type `{Self}` needs `range = …`, `text = …` or `list = …`",
     note = "for an enum, implement `base::settings::Choice`"
 )]
 pub trait Closed {

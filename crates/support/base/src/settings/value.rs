@@ -1,4 +1,4 @@
-//! Values of settings.
+//! Dynamically typed setting values.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 pub enum Value {
     /// A Boolean.
     Bool(bool),
-    /// An integer. The last word of the property's name is its unit.
+    /// An integer. The suffix of the property name gives the unit.
     Int(i64),
     /// A string.
     Text(String),
@@ -21,7 +21,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Value of a boolean.
+    /// Returns the Boolean, or `None` for any other type.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
         match self {
@@ -30,7 +30,7 @@ impl Value {
         }
     }
 
-    /// Value of an integer.
+    /// Returns the integer, or `None` for any other type.
     #[must_use]
     pub fn as_int(&self) -> Option<i64> {
         match self {
@@ -39,7 +39,7 @@ impl Value {
         }
     }
 
-    /// Value of a text.
+    /// Returns the string, or `None` for any other type.
     #[must_use]
     pub fn as_text(&self) -> Option<&str> {
         match self {
@@ -48,7 +48,7 @@ impl Value {
         }
     }
 
-    /// Value of a list.
+    /// Returns the list, or `None` for any other type.
     #[must_use]
     pub fn as_list(&self) -> Option<&[String]> {
         match self {
@@ -59,7 +59,7 @@ impl Value {
 }
 
 impl fmt::Display for Value {
-    /// Text form of environment variables, flags and properties. Lists are separated by commas.
+    /// Writes the string form used by environment variables, flags and properties. Lists are comma-separated.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bool(value) => value.fmt(f),

@@ -1,4 +1,4 @@
-//! The client for all outgoing HTTP. It keeps connections open for further requests, and follows no redirects.
+//! The client for all outbound HTTP requests. It pools connections and does not follow redirects.
 
 mod resolver;
 
@@ -29,31 +29,31 @@ use tower_service::Service;
 
 use resolver::Resolver;
 
-/// Time for which an unused connection stays open. Most servers wait longer, so a request seldom meets one that closes.
+/// Idle timeout for pooled connections. It is shorter than most servers' so that requests rarely race with a close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Unused connections to one server.
+/// Maximum number of idle connections per server.
 const IDLE_MAX: usize = 16;
-/// Bytes of a response that a connection holds. There may be thousands of slow downloads.
+/// Per-connection buffer size, kept small because there may be thousands of slow downloads.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Returns the TLS settings for a new connection, or the reason why there are none.
+/// Provides the TLS configuration for a new connection, or an error message if none is available.
 pub type TlsSource = Arc<dyn Fn() -> Result<Arc<ClientConfig>, String> + Send + Sync>;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
-/// An HTTP client. Clones share its connections.
+/// An HTTP client. Clones share the connection pool.
 #[derive(Clone)]
 pub struct Client(legacy::Client<Connector, UnsyncBoxBody<Bytes, Cause>>);
 
-/// Reason why a request has no response. `server` is host and port, as the URL has them.
+/// A failed HTTP request. `server` is the hostname and port from the URL.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "all variants have the same fields")]
 pub enum Error {
-    /// DNS, TCP or TLS has failed. Nothing was sent.
+    /// DNS resolution, the TCP connection or the TLS handshake failed, so the request was not sent.
     Connect { server: String, why: String },
-    /// The connection has ended early, or the response is not valid or too large.
+    /// The connection closed early, or the response was invalid or too large.
     Response { server: String, why: String },
-    /// The time is over.
+    /// The request timed out.
     Timeout { server: String, limit: Duration },
 }
 
@@ -74,34 +74,34 @@ i18n::impl_display!(Error);
 impl std::error::Error for Error {}
 
 impl Client {
-    /// A client for `http` and `https`.
+    /// Creates a client for any `http` or `https` URL.
     #[must_use]
     pub fn new(tls: TlsSource) -> Self {
         Self::with(Connector {
             tls,
             resolver: Resolver::new(|_| true),
-            refusal_of_others: None,
+            non_loopback_error: None,
         })
     }
 
-    /// A client for addresses that somebody else chooses. It connects only to IP addresses that `is_public`, whatever the
-    /// DNS answers.
+    /// Creates a client for untrusted URLs. To prevent SSRF, it only connects to IP addresses that satisfy `is_public`,
+    /// regardless of what DNS returns.
     #[must_use]
     pub fn for_the_internet(tls: TlsSource, is_public: fn(IpAddr) -> bool) -> Self {
         Self::with(Connector {
             tls,
             resolver: Resolver::new(is_public),
-            refusal_of_others: None,
+            non_loopback_error: None,
         })
     }
 
-    /// A client for `http` that talks only to this machine. For other addresses, its error has `refusal` as the reason.
+    /// Creates a plaintext client restricted to loopback. Other requests fail with the given message.
     #[must_use]
     pub fn for_this_machine(refusal: &'static str) -> Self {
         Self::with(Connector {
             tls: Arc::new(move || Err(refusal.to_owned())),
             resolver: Resolver::new(|_| true),
-            refusal_of_others: Some(refusal),
+            non_loopback_error: Some(refusal),
         })
     }
 
@@ -114,10 +114,10 @@ impl Client {
         Self(builder.http1_max_buf_size(BUFFER_BYTES).build(connector))
     }
 
-    /// Sends a request with an absolute URL, and waits for the head of the response.
+    /// Sends a request with an absolute URL and waits for the response headers.
     ///
     /// # Errors
-    /// If it does not come within `limit`.
+    /// Fails if the connection fails or the headers do not arrive within `limit`.
     pub async fn send<B>(&self, request: Request<B>, limit: Duration) -> Result<Response<Incoming>, Error>
     where
         B: Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
@@ -137,10 +137,10 @@ impl Client {
         }
     }
 
-    /// Sends a request with an absolute URL, and reads the whole response.
+    /// Sends a request with an absolute URL and reads the entire response.
     ///
     /// # Errors
-    /// If it does not come within `limit`, or its body is larger than `max_bytes`.
+    /// Fails if the complete response does not arrive within `limit`, or its body exceeds `max_bytes`.
     pub async fn fetch<B>(
         &self,
         request: Request<B>,
@@ -184,18 +184,18 @@ fn server_of(url: &Uri) -> String {
         .to_owned()
 }
 
-/// The innermost error. Those around it only name the step that has failed.
+/// Returns the innermost error's message. The outer errors only name the step that failed.
 fn first_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), first_cause)
 }
 
-/// Opens connections. Each gets the TLS settings of its time, because the trusted authorities can change.
+/// Opens connections, fetching the TLS configuration each time because the trusted CAs can change.
 #[derive(Clone)]
 struct Connector {
     tls: TlsSource,
     resolver: Resolver,
-    /// If set, connections to other machines are refused with this reason.
-    refusal_of_others: Option<&'static str>,
+    /// If set, non-loopback connections fail with this message.
+    non_loopback_error: Option<&'static str>,
 }
 
 impl Service<Uri> for Connector {
@@ -211,7 +211,7 @@ impl Service<Uri> for Connector {
         let Self {
             tls,
             resolver,
-            refusal_of_others,
+            non_loopback_error,
         } = self.clone();
         let mut tcp = HttpConnector::new_with_resolver(resolver.clone());
         tcp.enforce_http(false);
@@ -223,7 +223,7 @@ impl Service<Uri> for Connector {
                 return connector.call(url).await;
             }
             let stream = tcp.call(url).await?;
-            match refusal_of_others {
+            match non_loopback_error {
                 Some(why) if !stream.inner().peer_addr()?.ip().to_canonical().is_loopback() => Err(why.into()),
                 _ => Ok(MaybeHttpsStream::Http(stream)),
             }
@@ -244,7 +244,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(60);
 
-    /// A server that accepts one connection, and answers each request on it with five bytes.
+    /// Starts a server that accepts a single connection and responds to each request with a five-byte body.
     async fn server() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -276,7 +276,7 @@ mod tests {
         let url = format!("http://{address}/");
         for _ in 0..3 {
             assert_eq!(get(&client, &url, 5).await, Ok((302, "hello".into())));
-            // The connection's task gives it back.
+            // Let the connection's task return it to the pool.
             tokio::task::yield_now().await;
         }
         let too_large = format!("no complete response from {address}: length limit exceeded");

@@ -1,4 +1,4 @@
-//! Finds the IP addresses of a name, and leaves out those that a client must not reach.
+//! DNS resolution that filters out IP addresses the client must not connect to.
 
 use std::{
     io,
@@ -13,10 +13,10 @@ use hyper_util::client::legacy::connect::dns::Name;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use tower_service::Service;
 
-/// Lookups of one client at a time. Each needs a thread, also after its request has given up.
+/// Maximum concurrent lookups per client. Each occupies a thread, even after its request has been canceled.
 const LOOKUPS_MAX: usize = 16;
 
-/// The resolver of one client. The connection goes to the very addresses that it has checked.
+/// A filtering resolver. Connections use exactly the IP addresses that were checked, which prevents DNS rebinding.
 #[derive(Clone)]
 pub(super) struct Resolver {
     is_allowed: fn(IpAddr) -> bool,
@@ -29,7 +29,7 @@ impl Resolver {
         Self { is_allowed, lookups }
     }
 
-    /// Checks the host of a URL if it is an IP address. No resolver is asked for those.
+    /// Checks `host` if it is an IP literal, since those bypass the resolver.
     pub(super) fn check_literal(&self, host: &str) -> io::Result<()> {
         match host.trim_matches(['[', ']']).parse() {
             Ok(address) if !(self.is_allowed)(address) => Err(not_public()),
@@ -65,7 +65,7 @@ impl Service<Name> for Resolver {
 }
 
 fn not_public() -> io::Error {
-    io::Error::other("this is no public address of the internet")
+    io::Error::other("not a public IP address")
 }
 
 #[cfg(test)]

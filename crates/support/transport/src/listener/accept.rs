@@ -1,4 +1,4 @@
-//! Accept loop: respects the accept rate, waits after errors and never waits for a client.
+//! The accept loop, which enforces the accept rate, backs off after errors and never blocks on a client.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,7 @@ use super::{Accepted, Explain, Listener, proxy};
 use crate::connection_limiter::{Refusal, Slot};
 use crate::socket::{ListenSocket, Socket};
 
-/// Delay after the first accept that failed for lack of descriptors or memory; doubles up to the maximum.
+/// Initial backoff after `accept` fails for lack of file descriptors or memory. Doubles up to `RETRY_DELAY_MAX`.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 
@@ -28,7 +28,7 @@ pub(super) async fn serve(listener: Listener, stop: CancellationToken, handler: 
         spare: spare_descriptor(),
         retry_delay: RETRY_DELAY_MIN,
     };
-    // Cancelling loses no connection: those not accepted are still in the backlog.
+    // Cancellation is safe: connections that have not been accepted remain in the backlog.
     stop.run_until_cancelled(accept_loop.run()).await;
 }
 
@@ -36,7 +36,7 @@ struct AcceptLoop {
     listener: Listener,
     stop: CancellationToken,
     handler: Arc<Handler>,
-    /// A reserved descriptor, to accept and close one connection when the process has no other left.
+    /// A file descriptor held in reserve for rejecting a connection when the process has run out.
     spare: Option<File>,
     retry_delay: Duration,
 }
@@ -89,7 +89,7 @@ impl AcceptLoop {
         }
     }
 
-    /// Reads the load balancer's header in a separate task, so that a slow balancer delays no other connection.
+    /// Reads the PROXY header in a separate task, so that a slow load balancer cannot delay other connections.
     fn read_proxy_header(&self, mut connection: Unadmitted) {
         let (stop, handler) = (self.stop.clone(), Arc::clone(&self.handler));
         let (limiter, header_timeout) = (Arc::clone(&self.listener.limiter), self.listener.settings.proxy_timeout);
@@ -127,7 +127,7 @@ impl AcceptLoop {
                 self.refuse_one();
                 self.back_off(error).await;
             }
-            // The client has left or the network reported an error; the next connection may work.
+            // These errors affect only one connection, so there is no need to back off.
             Some(Errno::ECONNABORTED | Errno::EINTR | Errno::EPROTO | Errno::EPERM) => {
                 base::metrics::ACCEPT_ERRORS.with("gone").increment();
             }
@@ -138,8 +138,8 @@ impl AcceptLoop {
         }
     }
 
-    /// Uses the spare descriptor to accept and close the first connection in the queue. Its client then sees a refusal
-    /// instead of waiting in a queue that does not move.
+    /// Uses the spare descriptor to accept and close the oldest queued connection, so that its client fails fast
+    /// instead of hanging in a stalled backlog.
     fn refuse_one(&mut self) {
         if self.spare.take().is_some()
             && let Ok((socket, peer)) = self.accept_now()
@@ -162,14 +162,14 @@ impl AcceptLoop {
     async fn back_off(&mut self, error: &io::Error) {
         if self.retry_delay == RETRY_DELAY_MIN {
             let local = self.listener.local;
-            tracing::error!(target: "transport", %local, "cannot accept connections; retrying: {error}");
+            tracing::error!(target: "transport", %local, "failed to accept connections; retrying: {error}");
         }
         sleep(self.retry_delay).await;
         self.retry_delay = (self.retry_delay * 2).min(RETRY_DELAY_MAX);
     }
 }
 
-/// A connection that has a slot, but is not counted for its address yet.
+/// A connection that holds a slot but has not yet passed the per-IP limits.
 struct Unadmitted {
     socket: Socket,
     peer: SocketAddr,
@@ -181,7 +181,7 @@ impl Unadmitted {
     fn admit(self, peer: SocketAddr, handler: &Handler) -> Result<(), Refusal> {
         let permit = self.slot.admit(peer.ip(), Instant::now().into_std());
         let permit = permit.inspect_err(|refusal| send_reason(&self.socket, self.explain, *refusal))?;
-        // Both calls fail only on a dead connection; its session notices that when it reads.
+        // Both calls fail only on a dead connection, which the session will detect on its first read.
         let _ = self.socket.set_nodelay(true);
         let local = self.socket.local_addr().unwrap_or(peer);
         handler(Accepted {
@@ -194,10 +194,10 @@ impl Unadmitted {
     }
 }
 
-/// Tells a client why it is refused, without waiting for it. A blocked network learns nothing.
+/// Sends the rejection reason to the client without blocking. Blocked networks get no explanation.
 fn send_reason(socket: &Socket, explain: Option<Explain>, refusal: Refusal) {
-    if let Some(explain) = explain.filter(|_| refusal != Refusal::Blocked) {
-        // The buffer of a new socket has room. If the client is gone, nobody needs the reason.
+    if refusal != Refusal::Blocked && let Some(explain) = explain {
+        // A new socket's send buffer has room, and errors are irrelevant if the client is already gone.
         let reason = explain(refusal);
         let _ = match socket {
             Socket::Tcp(socket) => socket2::SockRef::from(socket).send(reason.as_bytes()),

@@ -15,32 +15,32 @@ use crate::settings::ListenerSettings;
 use crate::socket::{ListenSocket, Socket};
 use crate::virtual_network::installed_network;
 
-/// An accepted connection within the limits.
+/// An incoming connection that has passed admission control.
 #[derive(Debug)]
 pub struct Accepted {
-    /// The socket, with `TCP_NODELAY` set. Nothing has been read from it except a load balancer's header.
+    /// The socket, with `TCP_NODELAY` set. Nothing has been read from it except the PROXY header, if any.
     pub socket: Socket,
-    /// Address of the client; behind a listed load balancer, the one from the PROXY header.
+    /// The client's socket address, taken from the PROXY header when behind a trusted load balancer.
     pub peer: SocketAddr,
-    /// Local address of the connection.
+    /// The local socket address.
     pub local: SocketAddr,
-    /// Permit of the connection; keep it as long as the socket.
+    /// Must be held for as long as the socket is open.
     pub permit: ConnectionPermit,
 }
 
-/// Reason why an address cannot be bound.
+/// An error binding a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Another process uses the address.
-    #[error("cannot listen on {0}: another process does (`ss -ltnp` names it)")]
+    /// Another process is using the socket address.
+    #[error("cannot listen on {0}: address already in use (run `ss -ltnp` to find the process)")]
     InUse(SocketAddr),
     /// The port is privileged.
-    #[error("cannot listen on {0}: ports below 1024 need the capability CAP_NET_BIND_SERVICE")]
+    #[error("cannot listen on {0}: ports below 1024 require the CAP_NET_BIND_SERVICE capability")]
     Privileged(SocketAddr),
-    /// No interface has this address.
-    #[error("cannot listen on {0}: no interface of this machine has that address")]
+    /// The IP address is not assigned to a local interface.
+    #[error("cannot listen on {0}: the IP address is not assigned to any local interface")]
     NotAvailable(SocketAddr),
-    /// Any other error of the operating system.
+    /// Any other OS error.
     #[error("cannot listen on {0}: {1}")]
     Other(SocketAddr, #[source] io::Error),
 }
@@ -66,16 +66,17 @@ pub struct Listener {
     explain: Option<Explain>,
 }
 
-/// Says in the protocol of a listener why a connection is refused.
+/// Renders a rejection as an error message in the listener's protocol.
 type Explain = fn(Refusal) -> String;
 
 impl Listener {
-    /// Binds the socket and starts to listen; connections wait in the backlog. Needs a tokio runtime.
+    /// Binds the socket and starts listening. Connections wait in the backlog until `serve` is called. Requires a Tokio
+    /// runtime.
     ///
-    /// An IPv6 address accepts IPv6 only, so that `0.0.0.0` and `[::]` can be listed side by side.
+    /// IPv6 sockets are IPv6-only, so that `0.0.0.0` and `[::]` can both be bound.
     ///
     /// # Errors
-    /// The address is in use, privileged or not one of this machine: see [`BindError`].
+    /// Returns a [`BindError`] if `address` is in use, privileged or not local.
     pub fn bind(
         address: SocketAddr,
         settings: ListenerSettings,
@@ -96,12 +97,12 @@ impl Listener {
         })
     }
 
-    /// Changes the settings. Call it before [`Listener::serve`], if they were not known yet when the address was bound.
+    /// Applies settings that were not yet known at bind time. Call this before [`Listener::serve`].
     ///
     /// # Errors
-    /// The operating system refuses the size of the backlog. The settings stay as they were.
+    /// Fails if the OS rejects the backlog size, leaving the settings unchanged.
     pub fn configure(&mut self, settings: ListenerSettings) -> io::Result<()> {
-        // Linux allows this on a listening socket: it changes the size of the backlog.
+        // On Linux, calling `listen` again resizes the backlog.
         if let ListenSocket::Tcp(socket) = &self.socket {
             SockRef::from(socket).listen(i32::from(settings.backlog))?;
         }
@@ -109,32 +110,33 @@ impl Listener {
         Ok(())
     }
 
-    /// Sends the text of `explain` on each connection that a limit refuses. For protocols that begin without TLS: a
-    /// handshake would cost more than a refusal may.
+    /// Sends the output of `explain` to each client that a limit rejects.
+    ///
+    /// Only use this for protocols that start in plaintext, since a TLS handshake would make rejections too expensive.
     #[must_use]
     pub fn explaining_refusals(mut self, explain: fn(Refusal) -> String) -> Self {
         self.explain = Some(explain);
         self
     }
 
-    /// Bound address; if port 0 was requested, with the port that the system chose.
+    /// Returns the bound socket address, including the assigned port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// Accepts connections until `stop` and passes each to `handler`.
+    /// Passes each accepted connection to `handler` until `stop` is canceled.
     ///
-    /// `handler` runs in the accept loop (behind a load balancer: in the connection's own task), so it must return
-    /// quickly.
+    /// `handler` must return quickly because it runs in the accept loop. Only connections from a load balancer get a
+    /// task of their own.
     pub async fn serve(self, stop: CancellationToken, handler: impl Fn(Accepted) + Send + Sync + 'static) {
         accept::serve(self, stop, Arc::new(handler)).await;
     }
 }
 
-/// Binds a socket whose connections count for no limits. As with [`Listener::bind`], an IPv6 address accepts IPv6 only.
+/// Binds a socket that is exempt from connection limits. As with [`Listener::bind`], IPv6 sockets are IPv6-only.
 ///
 /// # Errors
-/// If the address cannot be bound.
+/// Fails if `address` cannot be bound.
 pub fn bind_unlimited(address: SocketAddr) -> Result<tokio::net::TcpListener, BindError> {
     listening(address, ListenerSettings::default().backlog).map_err(|error| BindError::new(address, error))
 }

@@ -1,5 +1,7 @@
-//! The PROXY protocol, versions 1 and 2 (haproxy.org, doc/proxy-protocol.txt): a load balancer sends the client's
-//! address.
+//! Parser for PROXY protocol v1 and v2 headers, in which a load balancer forwards the client's socket address. See
+//! HAProxy's `doc/proxy-protocol.txt`.
+//!
+//! The parser never consumes bytes beyond the header, since those belong to the client's stream.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
@@ -8,17 +10,17 @@ use tokio::io::AsyncReadExt;
 
 use crate::socket::Socket;
 
-/// First bytes of a version 2 header. No text protocol begins with them.
+/// The v2 signature, which no text protocol starts with.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Longest line of version 1 in bytes, line end included.
+/// Maximum length of a v1 header, including the CRLF.
 const LONGEST_LINE: usize = 107;
-/// Longest accepted body of version 2 (addresses and extensions) in bytes; the specification asks for 520 at least.
+/// Maximum accepted length of a v2 body (addresses and extensions). The specification requires at least 520 bytes.
 const LONGEST_BODY: usize = 2048;
 
-/// Error in a PROXY header.
+/// An error reading or parsing a PROXY header.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProxyError {
-    #[error("it begins like no known version")]
+    #[error("unrecognized signature")]
     NotProxy,
     #[error("version 1: {0}")]
     Line(&'static str),
@@ -28,9 +30,10 @@ pub(super) enum ProxyError {
     Socket(#[from] std::io::Error),
 }
 
-/// Reads the header and not a byte more. `None`: the connection is the load balancer's own, as in a health check.
+/// Reads the header and returns the client's socket address, or `None` if the load balancer itself originated the
+/// connection, as for a health check.
 pub(super) async fn read(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyError> {
-    // No header of either version is shorter, so these twelve bytes never belong to the client.
+    // Every header is at least 12 bytes long, so this cannot consume client data.
     let mut start = [0; SIGNATURE.len()];
     socket.read_exact(&mut start).await?;
     if start == SIGNATURE {
@@ -46,11 +49,11 @@ async fn read_line(socket: &mut Socket, start: [u8; 12]) -> Result<Option<Socket
     let mut line = [0; LONGEST_LINE];
     line[..start.len()].copy_from_slice(&start);
     let mut length = start.len();
-    // Peek first, then read: bytes up to the line end are the header's, the rest is the client's.
+    // Peek before reading, to avoid consuming client data after the newline.
     while line[length - 1] != b'\n' {
         let seen = socket.peek(&mut line[length..]).await?;
         if seen == 0 {
-            return Err(ProxyError::Line("it has no end"));
+            return Err(ProxyError::Line("unterminated header"));
         }
         let new = &line[length..length + seen];
         let ours = new.iter().position(|byte| *byte == b'\n').map_or(seen, |end| end + 1);
@@ -65,74 +68,78 @@ async fn read_binary(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyErr
     let [command, family, high, low] = fixed;
     let length = usize::from(u16::from_be_bytes([high, low]));
     if length > LONGEST_BODY {
-        return Err(ProxyError::Binary("it is too long"));
+        return Err(ProxyError::Binary("header too long"));
     }
     let mut body = vec![0; length];
     socket.read_exact(&mut body).await?;
     parse_binary(command, family, &body)
 }
 
-/// `PROXY TCP4 192.0.2.7 198.51.100.1 50000 5222\r\n`
+/// Parses a v1 header such as `PROXY TCP4 192.0.2.7 198.51.100.1 50000 5222\r\n`.
 fn parse_line(line: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
     let line = line
         .strip_suffix(b"\r\n")
-        .ok_or(ProxyError::Line("it does not end with CR LF"))?;
-    let line = std::str::from_utf8(line).map_err(|_| ProxyError::Line("it is not ASCII"))?;
+        .ok_or(ProxyError::Line("header must end with CRLF"))?;
+    let line = std::str::from_utf8(line).map_err(|_| ProxyError::Line("header is not ASCII"))?;
     let mut words = line.split(' ').skip(1);
     let family = words.next().unwrap_or_default();
     if family == "UNKNOWN" {
         return Ok(None);
     }
-    let mut next = || words.next().ok_or(ProxyError::Line("a part is missing"));
+
+    let mut next = || words.next().ok_or(ProxyError::Line("missing field"));
     let (source, destination) = (next()?, next()?);
     let (source_port, destination_port) = (port(next()?)?, next()?);
     port(destination_port)?;
     if words.next().is_some() {
-        return Err(ProxyError::Line("something follows the ports"));
+        return Err(ProxyError::Line("trailing data after the ports"));
     }
+
     let source = match family {
         "TCP4" => IpAddr::V4(same_family::<Ipv4Addr>(source, destination)?),
         "TCP6" => IpAddr::V6(same_family::<Ipv6Addr>(source, destination)?),
-        _ => return Err(ProxyError::Line("its protocol is not TCP4, TCP6 or UNKNOWN")),
+        _ => return Err(ProxyError::Line("protocol must be TCP4, TCP6 or UNKNOWN")),
     };
     Ok(Some(SocketAddr::new(source, source_port)))
 }
 
+/// Returns the source IP address after checking that both addresses belong to family `A`.
 fn same_family<A: FromStr>(source: &str, destination: &str) -> Result<A, ProxyError> {
     let parse = |text: &str| {
         text.parse::<A>()
-            .map_err(|_| ProxyError::Line("an address does not fit its protocol"))
+            .map_err(|_| ProxyError::Line("IP address does not match the protocol"))
     };
     parse(destination)?;
     parse(source)
 }
 
 fn port(text: &str) -> Result<u16, ProxyError> {
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
-    text.parse()
-        .ok()
-        .filter(|_| plain)
-        .ok_or(ProxyError::Line("a port is no number from 0 to 65535"))
+    let is_canonical = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
+    match text.parse::<u16>() {
+    Ok(number) if is_canonical => Ok(number),
+    _ => Err(ProxyError::Line("port must be a number from 0 to 65535")),
+    }
 }
 
 fn parse_binary(command: u8, family: u8, body: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
     match command {
-        0x20 => return Ok(None), // LOCAL: the load balancer's own connection; the addresses do not count.
+        0x20 => return Ok(None), // LOCAL: the load balancer's own connection, so ignore the addresses.
         0x21 => {}
-        _ if command >> 4 != 2 => return Err(ProxyError::Binary("its version is not 2")),
-        _ => return Err(ProxyError::Binary("its command is neither LOCAL nor PROXY")),
+        _ if command >> 4 != 2 => return Err(ProxyError::Binary("unsupported version")),
+        _ => return Err(ProxyError::Binary("command must be LOCAL or PROXY")),
     }
     match family {
         0x00 | 0x31 => Ok(None), // Unspecified or a Unix socket: there is no IP address.
         0x11 => Ok(Some(addresses::<4>(body, |ip| IpAddr::from(*ip))?)),
         0x21 => Ok(Some(addresses::<16>(body, |ip| IpAddr::from(*ip))?)),
-        _ => Err(ProxyError::Binary("its transport is not TCP")),
+        _ => Err(ProxyError::Binary("transport must be TCP")),
     }
 }
 
-/// Parses source, destination, source port and destination port. Extensions after them are ignored.
+/// Returns the source from a v2 address block, which holds both IP addresses followed by both ports. Trailing
+/// extensions are ignored.
 fn addresses<const N: usize>(body: &[u8], ip: impl Fn(&[u8; N]) -> IpAddr) -> Result<SocketAddr, ProxyError> {
-    const SHORT: ProxyError = ProxyError::Binary("its addresses are cut off");
+    const SHORT: ProxyError = ProxyError::Binary("truncated address block");
     let (source, rest) = body.split_first_chunk::<N>().ok_or(SHORT)?;
     let (_destination, rest) = rest.split_first_chunk::<N>().ok_or(SHORT)?;
     let (ports, _extensions) = rest.split_first_chunk::<4>().ok_or(SHORT)?;

@@ -1,8 +1,8 @@
-//! Errors of mail.
+//! The error type for outgoing email.
 
 use i18n::{Text, Translatable};
 
-/// A mail was not sent.
+/// A failure to send an email, with a translatable reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct MailError(pub(super) Text);
 

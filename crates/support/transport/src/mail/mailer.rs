@@ -1,4 +1,4 @@
-//! Sends mail. Each mail has a connection of its own, because there are few.
+//! The SMTP client. Volume is low, so each email uses a new connection.
 
 use std::{
     fmt::Display,
@@ -24,44 +24,45 @@ use tokio::time::timeout;
 
 use crate::mail::{Encryption, MailError, Settings, message};
 
-/// Source of the files with authorities that are trusted besides those of the system.
+/// Provides the CA files to trust in addition to the system roots.
 pub type AuthorityFiles = Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 
-/// Timeout for a mail. Requests to the REST API have 20 seconds.
+/// Timeout for sending one email, kept below the REST API's 20-second request timeout.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Sends mail to the configured server. Clones share the settings.
+/// Sends email through the configured mail server. Clones share the settings.
 #[derive(Clone)]
 pub struct Mailer {
     settings: Arc<ArcSwap<Settings>>,
-    authorities: AuthorityFiles,
+    ca_files: AuthorityFiles,
 }
 
 impl Mailer {
-    /// Sends nothing until it has settings.
+    /// Creates a mailer, which cannot send until `configure` is called.
     #[must_use]
-    pub fn new(authorities: AuthorityFiles) -> Self {
+    pub fn new(ca_files: AuthorityFiles) -> Self {
         Self {
             settings: Arc::default(),
-            authorities,
+            ca_files,
         }
     }
 
-    /// Uses these settings from now on.
+    /// Replaces the settings for subsequent emails.
     pub fn configure(&self, settings: &Settings) {
         self.settings.store(Arc::new(settings.clone()));
     }
 
-    /// The current settings.
+    /// Returns a snapshot of the current settings.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load_full()
     }
 
-    /// Sends a mail to these addresses. Returns when the mail server has taken it.
+    /// Sends an email, returning once the mail server has accepted it.
     ///
     /// # Errors
-    /// If no mail server is set, an address is not valid, or the server does not take the mail.
+    /// Fails if no mail server is configured, an email address is invalid, or the server is unreachable or rejects the
+    /// message.
     #[crate::mail::boxed]
     pub async fn send(&self, to: &[String], subject: &'static str, body: &str) -> Result<(), MailError> {
         let settings = self.settings();
@@ -69,23 +70,25 @@ impl Mailer {
         if server.is_empty() {
             return Err(MailError(text!("no mail server is configured: set mail.server first")));
         }
+
         let sender = address(&settings.sender)?;
         let to: Vec<Address> = to.iter().map(|text| address(text)).collect::<Result<_, _>>()?;
         let transport = self.transport(&settings, sender.domain())?;
         let mail = message::write(&sender, &to, subject, body);
         let envelope = Envelope::new(Some(sender), to);
-        let envelope = envelope.map_err(|_| MailError(text!("the mail has no recipient")))?;
+        let envelope = envelope.map_err(|_| MailError(text!("the email has no recipients")))?;
+
         match timeout(TIMEOUT, transport.send_raw(&envelope, mail.as_bytes())).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(refusal(server, &error)),
             Err(_) => Err(MailError(text!(
-                "the mail server {server} did not answer in time: check the encryption and port (mail.encryption, \
+                "the mail server {server} did not respond in time: check the encryption and port (mail.encryption, \
                  mail.port)"
             ))),
         }
     }
 
-    /// `domain` is the name with which this server greets the mail server.
+    /// Builds the SMTP transport, using `domain` as the EHLO name.
     fn transport(&self, settings: &Settings, domain: &str) -> Result<AsyncSmtpTransport<Tokio1Executor>, MailError> {
         let server = settings.server.as_str();
         let tls = match settings.encryption {
@@ -101,7 +104,7 @@ impl Mailer {
             .port(port)
             .tls(tls)
             .hello_name(ClientId::Domain(domain.to_owned()))
-            // One wrong address must not keep a warning from the others.
+            // One bad recipient must not prevent the others from receiving a warning.
             .allow_partial_recipients(true);
         if !settings.user.is_empty() {
             let (user, password) = (settings.user.clone(), settings.password.clone());
@@ -112,32 +115,32 @@ impl Mailer {
 
     fn tls(&self, server: &str) -> Result<TlsParameters, MailError> {
         let mut builder = TlsParameters::builder(server.to_owned());
-        for file in (self.authorities)() {
+        for file in (self.ca_files)() {
             let pem = fs::read(&file).map_err(|error| unreadable(&file, &error))?;
             let authorities = Certificate::from_pem(&pem).map_err(|error| unreadable(&file, &error))?;
             builder = builder.add_root_certificate(authorities);
         }
         let built = builder.build();
-        built.map_err(|error| MailError(text!("the connection to the mail server cannot be encrypted: {error}")))
+        built.map_err(|error| MailError(text!("failed to set up TLS for the mail server: {error}")))
     }
 }
 
-/// Describes why a mail was not sent. If the server did not refuse it, the settings of the connection may be wrong.
+/// Converts an SMTP error. Without a status code from the server, the message suggests checking the connection
+/// settings.
 fn refusal(server: &str, error: &smtp::Error) -> MailError {
     if error.status().is_some() {
-        return MailError(text!("the mail server {server} did not take the mail: {error}"));
+        return MailError(text!("the mail server {server} rejected the email: {error}"));
     }
     MailError(text!(
-        "the mail server {server} did not accept the mail: {error}; check the encryption and port (mail.encryption, \
-         mail.port)"
+        "failed to send email through {server}: {error}; check the encryption and port (mail.encryption, mail.port)"
     ))
 }
 
 fn unreadable(file: &Path, error: &dyn Display) -> MailError {
-    MailError(text!("{file} cannot be read: {error}", file = file.display()))
+    MailError(text!("failed to read {file}: {error}", file = file.display()))
 }
 
 fn address(text: &str) -> Result<Address, MailError> {
     let parsed = text.trim().parse();
-    parsed.map_err(|_| MailError(text!("{address} is not a mail address", address = quoted(text))))
+    parsed.map_err(|_| MailError(text!("{address} is not a valid email address", address = quoted(text))))
 }

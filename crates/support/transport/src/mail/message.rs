@@ -1,16 +1,16 @@
-//! The form of a mail (RFC 5322): plain text from a program.
+//! Formatting of auto-generated plain-text emails (RFC 5322).
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::{Timestamp, fmt::rfc2822::DateTimePrinter};
 use lettre::Address;
 
-/// Maximum number of characters in a line of base64 (RFC 2045 §6.8).
+/// Maximum length of a base64 line (RFC 2045 §6.8).
 const LINE_CHARS_MAX: usize = 76;
 
-/// Writes a mail. The subject is a constant in ASCII, so nobody can add headers with it.
+/// Renders a complete message. `subject` is an ASCII constant, which rules out header injection.
 pub(super) fn write(sender: &Address, to: &[Address], subject: &'static str, body: &str) -> String {
     let to: Vec<String> = to.iter().map(ToString::to_string).collect();
-    // It fails only for years before 0.
+    // Formatting fails only for negative years.
     let date = DateTimePrinter::new().timestamp_to_string(&Timestamp::now());
     let headers = [
         ("From", sender.to_string()),
@@ -21,7 +21,7 @@ pub(super) fn write(sender: &Address, to: &[Address], subject: &'static str, bod
             "Message-ID",
             format!("<{}@{}>", base::random::hex_id(), sender.domain()),
         ),
-        // RFC 3834: programs do not answer it.
+        // RFC 3834: suppresses automatic replies.
         ("Auto-Submitted", "auto-generated".to_owned()),
         ("MIME-Version", "1.0".to_owned()),
         ("Content-Type", "text/plain; charset=utf-8".to_owned()),
@@ -29,6 +29,7 @@ pub(super) fn write(sender: &Address, to: &[Address], subject: &'static str, bod
     ];
     let mut mail: String = headers.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
     mail.push_str("\r\n");
+
     let encoded = STANDARD.encode(body.replace('\n', "\r\n"));
     let mut rest = encoded.as_str();
     while !rest.is_empty() {

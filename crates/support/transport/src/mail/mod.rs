@@ -1,19 +1,13 @@
-//! Outgoing mail, by way of a mail server (SMTP). The only module that uses lettre.
+//! Outgoing email through an SMTP relay. This is the only module that uses lettre.
 //!
-//! `ops` decides who gets mail, and writes it. This module knows neither accounts nor the database.
-//!
-//! | topic | module |
-//! |---|---|
-//! | settings | `settings` |
-//! | connections to the mail server | `mailer` |
-//! | the form of a mail | `message` |
+//! `ops` chooses the recipients and composes the messages; this module knows nothing about accounts or the database.
 
 mod error;
 mod mailer;
 mod message;
 mod settings;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use error::MailError;

@@ -1,49 +1,49 @@
-//! Settings of outgoing mail.
+//! Outgoing email settings.
 
 use std::fmt;
 
 use base::settings::{Check, Choice, Properties, SHORT, StaticText};
 use lettre::Address;
 
-/// Properties that decide who receives the password.
+/// Properties that determine where the password is sent.
 const SERVER_ADDRESS: &[&str] = &["mail.server", "mail.port"];
 
-/// Settings of outgoing mail.
+/// The `mail.*` properties.
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 pub struct Settings {
-    /// Name or IP address of the server for outgoing mail (SMTP). Empty: no mail is sent.
+    /// Hostname or IP address of the SMTP server. Leave empty to disable outgoing email.
     #[property("mail.server", "Mail server", text = SHORT)]
     pub server: String,
-    /// 0: uses the standard port, which is 465 for TLS, 587 for STARTTLS and 25 without encryption.
-    #[property("mail.port", "Port of the mail server", range = 0..=65_535)]
+    /// Set to 0 to use the standard port: 465 for TLS, 587 for STARTTLS or 25 without encryption.
+    #[property("mail.port", "Mail server port", range = 0..=65_535)]
     pub port: u16,
-    /// Protects the connection to the mail server (tls or starttls). Turn encryption off (none) only if the mail server
+    /// Encrypts the connection to the mail server (tls or starttls). Disable encryption (none) only if the mail server
     /// runs on this machine.
     #[property("mail.encryption", "Mail server encryption")]
     pub encryption: Encryption,
-    /// Leave empty if the mail server requires no login.
-    #[property("mail.user", "User name at the mail server", text = LINE)]
+    /// Leave empty if the mail server does not require authentication.
+    #[property("mail.user", "Mail server username", text = LINE)]
     pub user: String,
-    /// Only needed if the mail server requires a login.
-    #[property("mail.password", "Password at the mail server", text = LINE, sent_to = SERVER_ADDRESS)]
+    /// Only needed if the mail server requires authentication.
+    #[property("mail.password", "Mail server password", text = LINE, sent_to = SERVER_ADDRESS)]
     pub password: String,
-    /// The From address of mail that this server sends, such as chat@example.org.
-    #[property("mail.sender", "Sender address", text = SENDER)]
+    /// The From address for outgoing email, such as chat@example.org.
+    #[property("mail.sender", "Sender email address", text = SENDER)]
     pub sender: String,
-    /// These addresses are notified of each new serious warning, such as a failed server or backup.
-    #[property("mail.warning_recipients", "Mail addresses for serious warnings", list = ADDRESSES)]
+    /// These email addresses are notified of each new serious warning, such as a failed node or backup.
+    #[property("mail.warning_recipients", "Email recipients for serious warnings", list = ADDRESSES)]
     #[effects(LastingAccess, Outbound)]
     pub warn: Vec<String>,
 }
 
-/// Encryption of the connection to the mail server.
+/// Encryption mode for the SMTP connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Encryption {
-    /// TLS from the start (RFC 8314).
+    /// Implicit TLS (RFC 8314).
     #[default]
     Tls,
-    /// STARTTLS. A server without it gets no mail.
+    /// Mandatory STARTTLS, with no fallback to plaintext.
     StartTls,
     /// No encryption.
     None,
@@ -51,14 +51,13 @@ pub enum Encryption {
 
 impl Choice for Encryption {
     const ALL: &[(Self, &str, StaticText)] = &[
-        (Self::Tls, "tls", StaticText("TLS from the start")),
+        (Self::Tls, "tls", StaticText("Implicit TLS")),
         (Self::StartTls, "starttls", StaticText("STARTTLS")),
         (Self::None, "none", StaticText("No encryption")),
     ];
 }
 
 impl Encryption {
-    /// The usual port.
     pub(super) fn port(self) -> u16 {
         match self {
             Self::Tls => 465,
@@ -69,7 +68,7 @@ impl Encryption {
 }
 
 impl fmt::Debug for Settings {
-    /// Leaves out the password: it must not reach a log.
+    /// Omits the password to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings")
             .field("server", &self.server)
@@ -78,14 +77,14 @@ impl fmt::Debug for Settings {
     }
 }
 
-/// Whether a text is a mail address.
+/// Returns whether `text` is a single valid email address.
 #[must_use]
 pub fn is_mail_address(text: &str) -> bool {
     text.parse::<Address>().is_ok()
 }
 
 const ADDRESSES: Check = Check {
-    allowed: StaticText("mail addresses"),
+    allowed: StaticText("email addresses"),
     is_allowed: is_mail_address,
 };
 const LINE: Check = Check {
@@ -93,7 +92,7 @@ const LINE: Check = Check {
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 const SENDER: Check = Check {
-    allowed: StaticText("mail addresses, or nothing"),
+    allowed: StaticText("email addresses, or an empty string"),
     is_allowed: |text| text.is_empty() || is_mail_address(text),
 };
 

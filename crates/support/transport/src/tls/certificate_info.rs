@@ -1,4 +1,4 @@
-//! Names, dates and issuer of a certificate, and its hash for channel binding.
+//! Extracts a certificate's names, validity period and channel binding hash.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,14 +9,14 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{ASN1Time, FromDer};
 use x509_parser::signature_algorithm::SignatureAlgorithm;
 
-/// Names, dates and issuer of a certificate.
+/// The certificate fields needed for selection, expiry checks and channel binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// Domains covered by the certificate, in lower case. A leading `*.` stands for one label.
+    /// Lowercase domains covered by the certificate. A leading `*.` matches one label.
     pub subject_names: Vec<String>,
-    /// Valid from.
+    /// Start of the validity period.
     pub not_before: SystemTime,
-    /// Valid until.
+    /// End of the validity period.
     pub not_after: SystemTime,
     /// Whether subject and issuer are the same. Clients do not trust such a certificate by default.
     pub self_signed: bool,
@@ -25,10 +25,10 @@ pub struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    /// Parses a certificate.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// The parser's text, if this is no X.509 certificate.
+    /// Returns the parser's message if the input is not valid X.509.
     pub fn parse(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
         Ok(Self {
@@ -40,16 +40,16 @@ impl CertificateInfo {
         })
     }
 
-    /// Whether the certificate covers `domain`, given in lower-case ASCII.
+    /// Returns whether the certificate covers `domain`, which must be lowercase ASCII.
     pub fn covers(&self, domain: &str) -> bool {
         self.subject_names.iter().any(|name| name_covers(name, domain))
     }
 }
 
-/// Whether a name in a certificate covers `domain`. Both are in lower-case ASCII.
+/// Returns whether the certificate name `name` matches `domain`. Both must be lowercase ASCII.
 pub(super) fn name_covers(name: &str, domain: &str) -> bool {
     match name.strip_prefix("*.") {
-        // RFC 9525 §6.3: the wildcard stands for exactly one whole label.
+        // RFC 9525 §6.3: a wildcard matches exactly one complete label.
         Some(parent) => domain
             .split_once('.')
             .is_some_and(|(label, rest)| !label.is_empty() && rest == parent),
@@ -57,7 +57,7 @@ pub(super) fn name_covers(name: &str, domain: &str) -> bool {
     }
 }
 
-/// Alternative names of type dNSName. Only if there are none, the common name, as in old certificates.
+/// Returns the dNSName SANs, falling back to the common name for legacy certificates that have none.
 fn subject_names(certificate: &X509Certificate<'_>) -> Vec<String> {
     let alternatives = certificate.subject_alternative_name().ok().flatten();
     let names: Vec<String> = alternatives
@@ -91,7 +91,7 @@ fn system_time(time: ASN1Time) -> SystemTime {
     converted.unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-/// Hash of the certificate with the hash function of its signature; MD5 and SHA-1 become SHA-256 (RFC 5929 §4.1).
+/// Hashes the certificate with its signature's hash algorithm, substituting SHA-256 for MD5 and SHA-1 (RFC 5929 §4.1).
 fn end_point(parsed: &X509Certificate<'_>, der: &[u8]) -> Option<Box<[u8]>> {
     let algorithm = &parsed.signature_algorithm;
     let oid = match SignatureAlgorithm::try_from(algorithm) {

@@ -1,4 +1,4 @@
-//! Certificates by domain, and their selection in a TLS handshake.
+//! The certificate store, and certificate selection during a TLS handshake.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use super::certified_key::{CertificateAndKey, CertificateError, CertificateFiles
 use super::exporter_key_log;
 use super::tickets::Tickets;
 
-/// Certificates of this server. They can be replaced together while connections come in.
+/// The server's certificates, which can be replaced atomically while it accepts connections.
 #[derive(Debug)]
 pub struct Certificates {
     table: ArcSwap<Table>,
     pub(super) tickets: Arc<Tickets>,
 }
 
-/// Certificates by name. Several for one name differ in the type of their key.
+/// Certificates indexed by name. A name may have several certificates with different key types.
 #[derive(Debug)]
 struct Table {
     pairs: Vec<Arc<CertificateAndKey>>,
@@ -27,11 +27,11 @@ struct Table {
 }
 
 impl Certificates {
-    /// Creates the set. The first certificate is the default: for clients that request no name or an unknown one.
+    /// Creates the store. The first certificate is the default for clients that request no name or an unknown one.
     ///
     /// # Errors
-    /// [`CertificateError::None`] if `pairs` is empty. [`CertificateError::Generate`] if no key for tickets can be
-    /// made.
+    /// Returns [`CertificateError::None`] if `pairs` is empty, or [`CertificateError::Generate`] if generating the
+    /// session ticket key fails.
     pub fn new(pairs: Vec<CertificateAndKey>) -> Result<Arc<Self>, CertificateError> {
         let tickets = Tickets::new().map_err(|error| no_tickets(&error))?;
         Ok(Arc::new(Self {
@@ -40,10 +40,11 @@ impl Certificates {
         }))
     }
 
-    /// Reads certificates from files. An expired one is used with a warning: some clients prefer to decide themselves.
+    /// Loads certificates from files. An expired certificate only causes a warning, since some clients prefer to decide
+    /// for themselves.
     ///
     /// # Errors
-    /// Those of [`CertificateFiles::read`] and of [`Self::new`].
+    /// Returns any error from [`CertificateFiles::read`] or [`Self::new`].
     pub fn read(files: &[CertificateFiles]) -> Result<Arc<Self>, CertificateError> {
         let pairs = read_all(files)?;
         for pair in &pairs {
@@ -54,14 +55,14 @@ impl Certificates {
         Self::new(pairs)
     }
 
-    /// Reads the files again. New connections use the new certificates; open connections do not change.
+    /// Reloads the certificates for new connections, without affecting existing ones.
     ///
-    /// On any error nothing changes. A new certificate that is out of date is an error; one already in use may expire
-    /// without blocking the others.
+    /// On error, nothing changes. Only new certificates have their validity period checked, so that one that expired
+    /// while in use does not block the others.
     ///
     /// # Errors
-    /// Those of [`Self::read`]. [`CertificateError::Expired`] or [`CertificateError::NotYetValid`] for a new
-    /// certificate that is out of date.
+    /// Fails like [`Self::read`], or with [`CertificateError::Expired`] or [`CertificateError::NotYetValid`] if a new
+    /// certificate is outside its validity period.
     pub fn reload(&self, files: &[CertificateFiles]) -> Result<(), CertificateError> {
         let (pairs, current) = (read_all(files)?, self.pairs());
         let is_new = |pair: &&CertificateAndKey| !current.iter().any(|known| known.chain() == pair.chain());
@@ -72,10 +73,10 @@ impl Certificates {
         self.replace(pairs)
     }
 
-    /// Replaces all certificates, without checking their dates.
+    /// Replaces all certificates without checking their validity periods.
     ///
     /// # Errors
-    /// Those of [`Self::new`]. The certificates stay as they were.
+    /// Fails like [`Self::new`], leaving the certificates unchanged.
     pub fn replace(&self, pairs: Vec<CertificateAndKey>) -> Result<(), CertificateError> {
         let table = Table::new(pairs)?;
         self.tickets.renew().map_err(|error| no_tickets(&error))?;
@@ -83,18 +84,18 @@ impl Certificates {
         Ok(())
     }
 
-    /// Certificates in use, in the order given.
+    /// Returns the active certificates in their original order.
     pub fn pairs(&self) -> Vec<Arc<CertificateAndKey>> {
         self.table.load().pairs.clone()
     }
 
-    /// Certificate for clients that request `domain` and accept any type of key, if one covers it.
+    /// Returns the preferred certificate for `domain` regardless of key type, or `None` if none covers it.
     pub fn for_host(&self, domain: &str) -> Option<Arc<CertificateAndKey>> {
         let table = self.table.load();
         table.named(&ascii(domain))?.first().cloned()
     }
 
-    /// Whether a certificate in use covers `domain`.
+    /// Returns whether any active certificate covers `domain`.
     pub fn covers(&self, domain: &str) -> bool {
         let domain = ascii(domain);
         self.table.load().pairs.iter().any(|pair| pair.info.covers(&domain))
@@ -130,7 +131,7 @@ impl Table {
         for pair in &pairs {
             for name in &pair.info.subject_names {
                 let pairs_of_it = by_name.entry(name.clone()).or_default();
-                // A certificate installed for a host goes before others that cover it too.
+                // A certificate installed for this host takes precedence over others that also cover it.
                 let is_for_this_host = pair.host.as_deref() == Some(name);
                 let index = if is_for_this_host { 0 } else { pairs_of_it.len() };
                 pairs_of_it.insert(index, Arc::clone(pair));
@@ -139,7 +140,7 @@ impl Table {
         Ok(Self { pairs, by_name })
     }
 
-    /// Certificates for exactly this name, otherwise those with a wildcard that covers it.
+    /// Returns the certificates that match `name` exactly, falling back to wildcard matches.
     fn named(&self, name: &str) -> Option<&[Arc<CertificateAndKey>]> {
         let wildcard = || {
             let (label, parent) = name.split_once('.')?;
@@ -153,7 +154,7 @@ impl Table {
     }
 }
 
-/// Domain in lower-case ASCII (Punycode), without a final dot, as in certificates and in SNI.
+/// Normalizes a domain to the form used in certificates and SNI: lowercase ASCII (Punycode) without a trailing dot.
 pub(super) fn ascii(domain: &str) -> String {
     let domain = domain.strip_suffix('.').unwrap_or(domain);
     idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_ascii_lowercase())

@@ -1,4 +1,4 @@
-//! A certificate chain and its key, read from PEM files. Errors name the file and the problem.
+//! Loads certificate chains and private keys from PEM files, with errors that name the offending file.
 
 use std::fs;
 use std::io;
@@ -15,15 +15,15 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use super::certificate_info::CertificateInfo;
 use super::certificates::ascii;
 
-/// Largest accepted file in bytes; no chain or key is longer.
+/// Maximum file size in bytes, which no legitimate chain or key exceeds.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Paths of a certificate chain and its key. Both may be the same file.
+/// Paths to a certificate chain and its private key, which may be in the same file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// PEM: the server's certificate first, then the intermediates up to the root.
+    /// PEM file with the leaf certificate followed by its intermediates.
     pub chain: PathBuf,
-    /// PEM: the private key, not encrypted; PKCS #8, PKCS #1 or SEC 1.
+    /// PEM file with the unencrypted private key in PKCS #8, PKCS #1 or SEC 1 format.
     pub key: PathBuf,
     /// Domain for which this certificate is preferred, if any.
     pub host: Option<String>,
@@ -39,29 +39,29 @@ pub struct CertificateAndKey {
     pub(super) host: Option<String>,
 }
 
-/// Error in a certificate or key file.
+/// An error loading, generating or storing a certificate, key or CRL.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// The file cannot be read.
     Read(PathBuf, #[source] io::Error),
     /// The file cannot be written.
     Write(PathBuf, #[source] io::Error),
-    /// The file is too long for a chain or key.
+    /// The file is too large to be a chain or key.
     TooLong(PathBuf),
-    /// A PEM block is damaged.
+    /// A PEM block is malformed.
     Pem(PathBuf, StaticText),
     /// The file contains no certificate.
     NoCertificate {
-        /// The file.
+        /// Path to the offending file.
         file: PathBuf,
-        /// Description of the actual content, if known.
+        /// Describes what was found instead, if known.
         hint: Option<StaticText>,
     },
     /// The file contains no private key.
     NoKey {
-        /// The file.
+        /// Path to the offending file.
         file: PathBuf,
-        /// Description of the actual content, if known.
+        /// Describes what was found instead, if known.
         hint: Option<StaticText>,
     },
     /// The certificate cannot be parsed.
@@ -70,15 +70,15 @@ pub enum CertificateError {
     NoRevocationList(PathBuf),
     /// The revocation list cannot be parsed.
     RevocationList(PathBuf, String),
-    /// The certificate names no domain.
+    /// The certificate contains no domain name.
     Nameless(PathBuf),
-    /// The key is of an unsupported type.
+    /// The key type is unsupported.
     UnusableKey(PathBuf, String),
-    /// Key and certificate do not match.
+    /// The key does not match the certificate.
     Mismatch {
-        /// Path of the chain.
+        /// Path to the chain file.
         chain: PathBuf,
-        /// Path of the key.
+        /// Path to the key file.
         key: PathBuf,
     },
     /// The certificate has expired.
@@ -102,41 +102,40 @@ impl Translatable for CertificateError {
                     file = file.display()
                 )
             }
-            Self::Pem(file, why) => text!("{file} holds a damaged PEM block: {why}", file = file.display()),
+            Self::Pem(file, why) => text!("{file} contains a malformed PEM block: {why}", file = file.display()),
             Self::NoCertificate { file, hint: None } => {
-                text!("{file} holds no CERTIFICATE block", file = file.display())
+                text!("no CERTIFICATE block in {file}", file = file.display())
             }
             Self::NoCertificate { file, hint: Some(hint) } => {
-                text!("{file} holds no CERTIFICATE block, but {hint}", file = file.display())
+                text!("no CERTIFICATE block in {file}; found {hint}", file = file.display())
             }
-            Self::NoKey { file, hint: None } => text!("{file} holds no PRIVATE KEY block", file = file.display()),
+            Self::NoKey { file, hint: None } => text!("no PRIVATE KEY block in {file}", file = file.display()),
             Self::NoKey { file, hint: Some(hint) } => {
-                text!("{file} holds no PRIVATE KEY block, but {hint}", file = file.display())
+                text!("no PRIVATE KEY block in {file}; found {hint}", file = file.display())
             }
             Self::Unreadable(file, why) => {
                 text!(
-                    "the certificate in {file} cannot be parsed: {why}",
+                    "failed to parse the certificate in {file}: {why}",
                     file = file.display()
                 )
             }
-            Self::NoRevocationList(file) => text!("{file} holds no X509 CRL block", file = file.display()),
+            Self::NoRevocationList(file) => text!("no X509 CRL block in {file}", file = file.display()),
             Self::RevocationList(file, why) => {
                 text!(
-                    "the revocation list in {file} cannot be used: {why}",
+                    "invalid revocation list in {file}: {why}",
                     file = file.display()
                 )
             }
             Self::Nameless(file) => text!(
-                "the certificate in {file} names no domain, neither as subject alternative name nor as common name",
+                "the certificate in {file} has no domain in its subject alternative names or common name",
                 file = file.display()
             ),
             Self::UnusableKey(file, why) => text!(
-                "the key in {file} cannot be used: {why}; use ECDSA (P-256, P-384), RSA (2048 bits or more) or \
-                 Ed25519",
+                "unsupported key in {file}: {why}; use ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519",
                 file = file.display()
             ),
             Self::Mismatch { chain, key } => text!(
-                "the key in {key} does not belong to the first certificate in {chain}",
+                "the key in {key} does not match the first certificate in {chain}",
                 key = key.display(),
                 chain = chain.display()
             ),
@@ -144,11 +143,11 @@ impl Translatable for CertificateError {
                 text!("the certificate in {file} has expired; renew it", file = file.display())
             }
             Self::NotYetValid(file) => text!(
-                "the certificate in {file} is not valid yet; is this machine's clock right?",
+                "the certificate in {file} is not valid yet; check the system clock",
                 file = file.display()
             ),
             Self::None => text!("no certificate is configured"),
-            Self::Generate(name, why) => text!("cannot make a certificate for {name}: {why}"),
+            Self::Generate(name, why) => text!("failed to generate a certificate for {name}: {why}"),
         }
     }
 }
@@ -156,7 +155,7 @@ impl Translatable for CertificateError {
 i18n::impl_display!(CertificateError);
 
 impl CertificateFiles {
-    /// Paths of chain and key, not preferred for any domain.
+    /// Creates a pair of paths with no preferred domain.
     pub fn new(chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         Self {
             chain: chain.into(),
@@ -174,15 +173,16 @@ impl CertificateFiles {
         }
     }
 
-    /// Reads both files and checks that they match. Dates are checked separately by [`CertificateAndKey::check_dates`].
+    /// Reads both files and checks that they match. Use [`CertificateAndKey::check_dates`] to check the validity
+    /// period.
     ///
     /// # Errors
-    /// A file cannot be read, is not PEM, or its key does not match its certificate. The error names the file.
+    /// Fails if a file is unreadable or not valid PEM, or if the key does not match the certificate.
     pub fn read(&self) -> Result<CertificateAndKey, CertificateError> {
         self.parse(&read(&self.chain)?, &read(&self.key)?)
     }
 
-    /// Like `read`, with the content of the files; errors still name the files.
+    /// Like `read`, but takes the file contents. The paths are only used for reporting.
     pub(super) fn parse(&self, chain: &[u8], key: &[u8]) -> Result<CertificateAndKey, CertificateError> {
         let chain = parse_chain(&self.chain, chain)?;
         let key = parse_key(&self.key, key)?;
@@ -191,6 +191,7 @@ impl CertificateFiles {
         if info.subject_names.is_empty() {
             return Err(CertificateError::Nameless(self.chain.clone()));
         }
+
         let key = aws_lc_rs::sign::any_supported_type(&key)
             .map_err(|error| CertificateError::UnusableKey(self.key.clone(), error.to_string()))?;
         let certified = CertifiedKey::new(chain, key);
@@ -215,22 +216,22 @@ impl CertificateFiles {
 }
 
 impl CertificateAndKey {
-    /// Names, dates and issuer of the certificate.
+    /// Returns the leaf certificate's names and validity period.
     pub fn info(&self) -> &CertificateInfo {
         &self.info
     }
 
-    /// Whether the certificate covers `domain`, in any spelling.
+    /// Returns whether the certificate covers `domain`, which need not be normalized.
     pub fn is_for(&self, domain: &str) -> bool {
         self.info.covers(&ascii(domain))
     }
 
-    /// Certificate chain as sent to clients: the server's certificate first.
+    /// Returns the chain as sent to clients, leaf first.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.key.cert
     }
 
-    /// Path of the file with the chain.
+    /// Returns the path that the chain was loaded from.
     pub fn chain_file(&self) -> &Path {
         &self.chain_file
     }
@@ -238,7 +239,7 @@ impl CertificateAndKey {
     /// Checks that the certificate is valid at `now`.
     ///
     /// # Errors
-    /// [`CertificateError::NotYetValid`] or [`CertificateError::Expired`].
+    /// Returns [`CertificateError::NotYetValid`] or [`CertificateError::Expired`].
     pub fn check_dates(&self, now: SystemTime) -> Result<(), CertificateError> {
         if now < self.info.not_before {
             return Err(CertificateError::NotYetValid(self.chain_file.clone()));
@@ -250,18 +251,18 @@ impl CertificateAndKey {
     }
 }
 
-/// Reads all certificates of a PEM file; an empty list is an error.
+/// Reads all certificates from a PEM file, failing if there are none.
 pub(super) fn read_chain(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     parse_chain(file, &read(file)?)
 }
 
-/// Like `read_chain`, with the content of the file.
+/// Like `read_chain`, but takes the file contents.
 pub(super) fn parse_chain(file: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(text)
         .collect::<Result<_, _>>()
         .map_err(|error| damaged(file, &error))?;
     if chain.is_empty() {
-        let hint = holds_key(text).then_some(StaticText("a key: did you swap chain and key?"));
+        let hint = holds_key(text).then_some(StaticText("a key: are the chain and key swapped?"));
         return Err(CertificateError::NoCertificate {
             file: file.to_owned(),
             hint,
@@ -276,7 +277,7 @@ fn parse_key(file: &Path, text: &[u8]) -> Result<PrivateKeyDer<'static>, Certifi
             file: file.to_owned(),
             hint: instead_of_key(text),
         },
-        // Keys encrypted by older programs have headers (RFC 1421 §4.6.1.1), which are not base64.
+        // Legacy encrypted keys have headers (RFC 1421 §4.6.1.1) that fail to parse as base64.
         _ if is_encrypted(text) => CertificateError::NoKey {
             file: file.to_owned(),
             hint: instead_of_key(text),
@@ -285,14 +286,14 @@ fn parse_key(file: &Path, text: &[u8]) -> Result<PrivateKeyDer<'static>, Certifi
     })
 }
 
-/// The library's own message is not used: it quotes the line, which may be a whole private key.
+/// Converts a PEM error, discarding the library's message because the line it quotes could be an entire private key.
 pub(super) fn damaged(file: &Path, error: &pem::Error) -> CertificateError {
     let why = match error {
-        pem::Error::MissingSectionEnd { .. } => StaticText("its END line is missing"),
+        pem::Error::MissingSectionEnd { .. } => StaticText("missing END line"),
         pem::Error::IllegalSectionStart { .. } => {
-            StaticText("its BEGIN line must end with five hyphens and a line break")
+            StaticText("the BEGIN line must end with five hyphens and a line break")
         }
-        _ => StaticText("its content is not valid Base64"),
+        _ => StaticText("the content is not valid Base64"),
     };
     CertificateError::Pem(file.to_owned(), why)
 }
@@ -323,5 +324,5 @@ fn instead_of_key(text: &[u8]) -> Option<StaticText> {
     }
     let has_certificate = pem::SliceIter::<(SectionKind, Vec<u8>)>::new(text)
         .any(|block| matches!(block, Ok((SectionKind::Certificate, _))));
-    has_certificate.then_some(StaticText("a certificate: did you swap chain and key?"))
+    has_certificate.then_some(StaticText("a certificate: are the chain and key swapped?"))
 }

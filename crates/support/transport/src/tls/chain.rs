@@ -1,4 +1,4 @@
-//! Checks of a certificate chain: order, signatures and trust.
+//! Certificate chain validation: order, signatures and trust.
 
 use std::sync::Arc;
 
@@ -13,80 +13,82 @@ use x509_parser::prelude::FromDer;
 
 use super::trust::TrustAnchors;
 
-/// Result of following a chain to its end.
+/// The trust status of a certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChainEnd {
     /// The certificate is self-signed.
     SelfSigned,
-    /// The chain ends at a trusted authority.
+    /// The chain leads to a trusted CA.
     Trusted,
-    /// The chain ends at an unknown authority, given by its distinguished name. Either an intermediate certificate is
-    /// missing, or the operator runs that authority.
+    /// The chain leads to an unknown CA with this distinguished name. Either an intermediate is missing or the CA is
+    /// private.
     Unknown(String),
-    /// Unknown, because this machine has no trusted authorities.
+    /// Trust cannot be determined because this machine has no trusted CAs.
     NoAnchors,
 }
 
-/// Error in the order or the signatures of a chain.
+/// A defect in a certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
-    /// The next certificate is not the issuer's.
+    /// A certificate is not followed by its issuer.
     Order {
-        /// Position of the certificate, counted from 1.
-        place: usize,
+        /// One-based position of the certificate in the chain.
+        position: usize,
         /// Distinguished name of its issuer.
         issuer: String,
-        /// Distinguished name in the next certificate.
+        /// Distinguished name of the certificate that follows instead.
         next: String,
     },
     /// The names match, but a signature is not valid.
     Signatures(String),
-    /// A certificate cannot be parsed.
+    /// The certificate at this one-based position cannot be parsed.
     Unreadable(usize, String),
 }
 
 impl Translatable for ChainError {
     fn text(&self) -> Text {
         match self {
-            Self::Order { place, issuer, next } => text!(
-                "certificate {place} of the chain is signed by {issuer} but is followed by {next}: put the server's \
-                 certificate first, and follow each certificate with its issuer's certificate"
+            Self::Order { position, issuer, next } => text!(
+                "certificate {place} in the chain is signed by {issuer} but is followed by {next}: put the server's \
+                 certificate first, and follow each certificate with its issuer's certificate",
+                place = position
             ),
-            Self::Signatures(why) => text!("the signatures in the certificate chain are not valid: {why}"),
-            Self::Unreadable(place, why) => text!("certificate {place} of the chain cannot be parsed: {why}"),
+            Self::Signatures(why) => text!("invalid signature in the certificate chain: {why}"),
+            Self::Unreadable(place, why) => text!("failed to parse certificate {place} in the chain: {why}"),
         }
     }
 }
 
 i18n::impl_display!(ChainError);
 
-/// Checks that each certificate is followed by its issuer's.
+/// Checks that each certificate is signed by the next one in the chain.
 ///
 /// # Errors
-/// [`ChainError`] says which certificate is unreadable, out of order or not signed by the next.
+/// Returns a [`ChainError`] if a certificate is malformed, out of order or incorrectly signed.
 pub fn check_chain(chain: &[CertificateDer<'_>]) -> Result<(), ChainError> {
-    let names = chain.iter().enumerate().map(|(place, certificate)| {
+    let names = chain.iter().enumerate().map(|(index, certificate)| {
         let parsed = X509Certificate::from_der(certificate);
-        let (_, parsed) = parsed.map_err(|error| ChainError::Unreadable(place + 1, error.to_string()))?;
+        let (_, parsed) = parsed.map_err(|error| ChainError::Unreadable(index + 1, error.to_string()))?;
         Ok((parsed.subject().to_string(), parsed.issuer().to_string()))
     });
     let names = names.collect::<Result<Vec<_>, ChainError>>()?;
-    for (place, pair) in names.windows(2).enumerate() {
+    for (index, pair) in names.windows(2).enumerate() {
         if pair[0].1 != pair[1].0 {
             return Err(ChainError::Order {
-                place: place + 1,
+                position: index + 1,
                 issuer: pair[0].1.clone(),
                 next: pair[1].0.clone(),
             });
         }
     }
+
     let [leaf, rest @ .., last] = chain else { return Ok(()) };
     let mut roots = RootCertStore::empty();
     let unusable = |error: rustls::Error| ChainError::Signatures(error.to_string());
     roots.add(last.clone().into_owned()).map_err(unusable)?;
     match verify(leaf, rest, &roots) {
         Ok(()) => Ok(()),
-        // Dates are checked elsewhere, with their own messages.
+        // Validity periods are checked elsewhere, with more specific messages.
         Err(rustls::Error::InvalidCertificate(error)) if is_date_error(&error) => Ok(()),
         Err(error) => Err(unusable(error)),
     }
@@ -100,7 +102,7 @@ fn is_date_error(error: &rustls::CertificateError) -> bool {
     )
 }
 
-/// Follows a chain that passed [`check_chain`] to its end.
+/// Determines whether a chain that passed [`check_chain`] leads to a trusted CA.
 pub fn end_of_chain(chain: &[CertificateDer<'_>], anchors: &TrustAnchors) -> ChainEnd {
     let Some((leaf, rest)) = chain.split_first() else {
         return ChainEnd::NoAnchors;

@@ -1,4 +1,4 @@
-//! Client side of TLS handshakes, for connections to other servers: direct TLS or STARTTLS.
+//! Outgoing TLS handshakes with remote servers, using direct TLS or STARTTLS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,22 +22,21 @@ use crate::io::Io;
 use crate::settings::TlsVersion;
 use crate::socket::Socket;
 
-/// Exporter label of `tls-exporter` (RFC 9266 §2).
+/// Exporter label for `tls-exporter` (RFC 9266 §2).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// Treatment of servers whose certificate is invalid: not trusted, out of date, or for another name.
+/// Policy for server certificates that are untrusted, outside their validity period or issued for another name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum InvalidCertificate {
-    /// The handshake fails.
+    /// Abort the handshake.
     #[default]
     Refuse,
-    /// The handshake continues, and [`TlsConnected::certificate_error`] has the reason. Only for callers that have
-    /// another proof, such as Server Dialback (XEP-0220).
+    /// Complete the handshake and report the problem in [`TlsConnected::certificate_error`]. Only for callers that
+    /// authenticate the server by other means, such as Server Dialback (XEP-0220).
     Report,
 }
 
-/// Creates outgoing TLS connections: TLS 1.2 and 1.3, without resumption, so that each handshake checks the
-/// certificate.
+/// A connector for TLS 1.2 and 1.3. Resumption is disabled so that every handshake verifies the certificate.
 #[derive(Debug, Clone)]
 pub struct TlsClient {
     config: ClientConfig,
@@ -45,36 +44,36 @@ pub struct TlsClient {
     handshake_timeout: Duration,
 }
 
-/// Server to connect to.
+/// Parameters for an outgoing TLS connection.
 #[derive(Debug, Clone, Copy)]
 pub struct TlsTarget<'a> {
-    /// Domain that the certificate must cover; also sent as SNI. For XMPP the domain in the JIDs, not the host from the
-    /// SRV record (RFC 6120 §13.7.2, XEP-0368 §2.2).
+    /// Domain that the certificate must cover, also sent as SNI. For XMPP, this is the JID's domain rather than the SRV
+    /// target (RFC 6120 §13.7.2, XEP-0368 §2.2).
     pub domain: &'a str,
-    /// Application protocol (ALPN) of direct TLS: `xmpp-client` or `xmpp-server`. None with STARTTLS.
+    /// ALPN protocol for direct TLS (`xmpp-client` or `xmpp-server`), or `None` for STARTTLS.
     pub alpn: Option<&'a str>,
-    /// Certificate of this side, if the server requests one.
+    /// Client certificate to present if the server requests one.
     pub certificate: Option<&'a CertificateAndKey>,
 }
 
-/// An outgoing connection after its handshake.
+/// An established outgoing TLS connection.
 #[derive(Debug)]
 pub struct TlsConnected {
     /// The encrypted connection.
     pub io: Io,
-    /// Negotiated parameters, with the data for channel binding.
+    /// Negotiated parameters and channel binding data.
     pub info: TlsInfo,
-    /// Reason why the server's certificate is invalid. Always `None` with [`InvalidCertificate::Refuse`].
+    /// The certificate verification error, if any. Always `None` with [`InvalidCertificate::Refuse`].
     pub certificate_error: Option<String>,
-    /// The server's certificate. The server has proved that it has its key.
+    /// The server's leaf certificate, for which it has proven possession of the private key.
     pub certificate: Option<CertificateDer<'static>>,
 }
 
 impl TlsClient {
-    /// Creates a TLS client that trusts these authorities. `handshake_timeout` is for the whole handshake.
+    /// Creates a client that trusts `anchors`. `handshake_timeout` covers the entire handshake.
     ///
     /// # Errors
-    /// rustls does not accept the settings.
+    /// Fails if rustls rejects the configuration.
     pub fn new(
         anchors: TrustAnchors,
         invalid_certificate: InvalidCertificate,
@@ -101,14 +100,14 @@ impl TlsClient {
         self.verifier.set_trust_anchors(anchors);
     }
 
-    /// Direct TLS (XEP-0368) on a new socket.
+    /// Performs a direct TLS handshake (XEP-0368) on a new socket.
     ///
     /// # Errors
-    /// The handshake fails or takes too long: see [`TlsError`]. [`TlsError::Protocol`] also if the target's domain is
-    /// no DNS name.
+    /// Returns a [`TlsError`] if the handshake fails or times out. A target domain that is not a valid DNS name is
+    /// reported as [`TlsError::Protocol`].
     pub async fn connect(&self, socket: impl Into<Socket>, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         let name = ServerName::try_from(ascii(target.domain))
-            .map_err(|_| TlsError::Protocol(rustls::Error::General("the server's name is not a domain".to_owned())))?;
+            .map_err(|_| TlsError::Protocol(rustls::Error::General("invalid server name".to_owned())))?;
         let mut config = self.config.clone();
         if let Some(certificate) = target.certificate {
             config.client_auth_cert_resolver = Arc::new(OwnCertificate(Arc::clone(&certificate.key)));
@@ -130,16 +129,19 @@ impl TlsClient {
         })
     }
 
-    /// STARTTLS. Call it after `<proceed/>` was received. `unread` has the bytes that were read after it; there must be
-    /// none (see [`TlsServer::start_tls`](super::TlsServer::start_tls)).
+    /// Upgrades a connection with STARTTLS after `<proceed/>` has been received.
+    ///
+    /// `unread` holds any bytes received after `<proceed/>` and must be empty; see
+    /// [`TlsServer::start_tls`](super::TlsServer::start_tls).
     ///
     /// # Errors
-    /// [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` uses TLS, and those of
-    /// [`Self::connect`].
+    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` is already encrypted, or
+    /// any error from [`Self::connect`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         self.connect(plain_socket(io, unread)?, target).await
     }
 
+    /// Returns the negotiated parameters and any certificate error that the policy let through.
     fn inspect(
         &self,
         session: &ClientConnection,
@@ -148,7 +150,7 @@ impl TlsClient {
         let chain = session.peer_certificates().unwrap_or_default();
         let suite = session
             .negotiated_cipher_suite()
-            .expect("a finished handshake has agreed on a cipher suite");
+            .expect("a completed handshake has a cipher suite");
         let exporter = session
             .export_keying_material([0; 32], EXPORTER_LABEL, Some(b""))
             .map_err(TlsError::Protocol)?;
@@ -173,7 +175,7 @@ impl TlsClient {
     }
 }
 
-/// The certificate for one outgoing connection.
+/// Presents a fixed client certificate, provided the server supports its key type.
 #[derive(Debug)]
 struct OwnCertificate(Arc<CertifiedKey>);
 

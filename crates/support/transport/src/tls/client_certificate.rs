@@ -1,4 +1,4 @@
-//! A client's certificate, and the names in it.
+//! Client certificates and their subject alternative names (SANs).
 
 use sha2::{Digest, Sha256};
 use x509_parser::asn1_rs::{Any, Class, Tag, oid};
@@ -9,47 +9,46 @@ use x509_parser::prelude::FromDer;
 use super::certificate_info::name_covers;
 use super::certificates::ascii;
 
-/// Most names read of each type.
+/// Maximum number of SANs read per type.
 const NAMES_MAX: usize = 100;
-/// Longest name in bytes: the limit of a JID.
+/// Maximum length of a name in bytes, equal to the maximum JID length.
 const NAME_BYTES_MAX: usize = 3071;
 
-/// A client's certificate. The client has proved that it holds the key.
+/// A certificate for which the client has proven possession of the private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// Result of checking the chain.
+    /// Result of chain verification.
     pub verdict: Verdict,
-    /// SHA-256 of the certificate, to recognise it.
+    /// SHA-256 fingerprint that identifies the certificate.
     pub fingerprint: [u8; 32],
-    /// Alternative names of type id-on-xmppAddr (RFC 6120 §13.7.1.4): JIDs as written in the certificate.
+    /// JIDs from id-on-xmppAddr SANs (RFC 6120 §13.7.1.4), without normalization.
     pub xmpp_addresses: Vec<String>,
-    /// Alternative names of type dNSName, in lower case.
+    /// dNSName SANs, lowercased.
     pub dns_names: Vec<String>,
-    /// Alternative names of type SRVName (RFC 4985), such as `_xmpp-server.example.org`.
+    /// SRVName SANs (RFC 4985), such as `_xmpp-server.example.org`.
     pub srv_names: Vec<String>,
 }
 
-/// Result of checking the chain of a client's certificate.
+/// The result of verifying a client's certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Trusted for clients.
+    /// Trusted for client authentication.
     Client,
-    /// Trusted for servers only. Sufficient between servers, because public authorities no longer issue client
-    /// certificates; not sufficient for a user.
+    /// Trusted for server authentication only. This suffices for s2s, because public CAs no longer issue client
+    /// certificates, but not for user logins.
     ServerOnly,
-    /// Not trusted or out of date, with the reason for the log.
+    /// Untrusted or outside its validity period, with a reason for logging.
     Untrusted(String),
 }
 
 impl ClientCertificate {
-    /// Whether the certificate is trusted, and for the server of this domain. A certificate without the client usage is
-    /// enough.
+    /// Returns whether the certificate is trusted and identifies the server for `domain`. The clientAuth key usage is
+    /// not required.
     pub fn is_for_server(&self, domain: &str) -> bool {
         !matches!(self.verdict, Verdict::Untrusted(_)) && self.names_server(domain)
     }
 
-    /// Whether an alternative name is that of the XMPP server of this domain (RFC 6120 §13.7.1.2): a dNSName, an
-    /// SRVName, or an xmppAddr.
+    /// Returns whether a dNSName, SRVName or xmppAddr identifies the XMPP server for `domain` (RFC 6120 §13.7.1.2).
     pub(super) fn names_server(&self, domain: &str) -> bool {
         let domain = ascii(domain);
         let service = format!("_xmpp-server.{domain}");
@@ -69,7 +68,7 @@ impl ClientCertificate {
         }
     }
 
-    /// Reads the alternative names. A certificate that cannot be parsed has none.
+    /// Populates the SAN lists, leaving them empty if the certificate cannot be parsed.
     pub(super) fn read_names(&mut self, leaf: &[u8]) {
         let Ok((_, parsed)) = X509Certificate::from_der(leaf) else {
             return;
@@ -104,13 +103,14 @@ fn add_name(names: &mut Vec<String>, name: &str) {
     }
 }
 
-/// The string inside `[0] EXPLICIT`, if it has the expected type and nothing follows it.
+/// Decodes the string inside `[0] EXPLICIT`, or returns `None` if it has the wrong type or trailing data.
 fn text(value: &[u8], kind: Tag) -> Option<&str> {
     let (after_explicit, explicit) = Any::from_der(value).ok()?;
     let (after_string, string) = Any::from_der(explicit.data).ok()?;
     let is_expected = explicit.class() == Class::ContextSpecific && explicit.tag() == Tag(0) && string.tag() == kind;
     let is_complete = after_explicit.is_empty() && after_string.is_empty();
-    std::str::from_utf8(string.data)
-        .ok()
-        .filter(|_| is_expected && is_complete)
+    if !is_expected || !is_complete {
+    return None;
+    }
+    std::str::from_utf8(string.data).ok()
 }

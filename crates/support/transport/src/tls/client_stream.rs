@@ -15,7 +15,7 @@ use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
-/// Most bytes accepted from a server during a handshake. Certificate chains seldom have 8 KiB.
+/// Maximum number of bytes a server may send during the handshake. Certificate chains rarely reach 8 KiB.
 const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 
 /// A TLS connection to a server.
@@ -40,7 +40,7 @@ impl TlsClientStream {
                 Ok(Box::new(Self(tls)))
             }
             Err((error, mut socket)) => {
-                // Send the alert if possible. Errors do not matter: the connection ends anyway.
+                // Send the alert on a best-effort basis, since the connection is closing anyway.
                 let _ = socket.try_flush();
                 Err(handshake_error(error))
             }
@@ -89,7 +89,7 @@ impl TlsClientStream {
         self.poll_chunk(cx, copy).map_ok(drop)
     }
 
-    /// Passes the next plaintext to `take`, which returns how much it has consumed. Returns 0 at the end of the stream.
+    /// Passes the next plaintext chunk to `take`, which returns the number of bytes consumed. Returns 0 at EOF.
     fn poll_chunk(&mut self, cx: &mut Context<'_>, take: impl FnOnce(&[u8]) -> usize) -> Poll<io::Result<usize>> {
         let read = Pin::new(&mut self.0)
             .poll_fill_buf(cx)
@@ -151,7 +151,7 @@ fn handshake_error(error: io::Error) -> TlsError {
 struct BufferedSocket {
     tcp: Socket,
     unsent: WriteBuffer,
-    /// Bytes that the server may still send. `None` after the handshake.
+    /// Remaining bytes that the server may send during the handshake, or `None` once it has completed.
     handshake_budget: Option<usize>,
 }
 
@@ -180,7 +180,7 @@ impl AsyncWrite for BufferedSocket {
         Poll::Ready(Ok(bytes.len()))
     }
 
-    /// Takes all records at once: after a TLS error, tokio-rustls makes only one write to send the alert.
+    /// Accepts all slices in one call, because tokio-rustls attempts only one write to send the alert after an error.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,

@@ -1,7 +1,7 @@
-//! Check of client certificates. They are requested, but optional, and an untrusted one does not end the handshake.
+//! Client certificate verification. Certificates are optional, and an untrusted one does not abort the handshake.
 //!
-//! rustls checks in the handshake that the client holds the key. The chain is checked afterwards, for SASL EXTERNAL and
-//! for streams of other servers.
+//! During the handshake, rustls only verifies possession of the private key. The chain is verified afterward, for use
+//! in SASL EXTERNAL and s2s authentication.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use webpki::KeyUsage;
 use super::client_certificate::{ClientCertificate, Verdict};
 use super::trust::TrustAnchors;
 
-/// Most intermediates accepted in a chain.
+/// Maximum number of intermediates in a chain.
 const INTERMEDIATES_MAX: usize = 9;
-/// Largest accepted leaf certificate in bytes.
+/// Maximum size of a leaf certificate in bytes.
 const LEAF_BYTES_MAX: usize = 16 << 10;
 
-/// Checks client certificates. Its trust anchors can be replaced.
+/// Verifies client certificates against trust anchors that can be replaced at runtime.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     provider: Arc<CryptoProvider>,
@@ -42,6 +42,7 @@ impl ClientVerifier {
         self.anchors.store(Arc::new(anchors));
     }
 
+    /// Verifies `chain` and extracts the leaf's names. Returns `None` if the client sent no certificate.
     pub(super) fn check(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Option<ClientCertificate> {
         let (leaf, intermediates) = chain.split_first()?;
         let mut certificate = ClientCertificate::without_names(leaf, self.check_chain(leaf, intermediates, now));
@@ -59,6 +60,7 @@ impl ClientVerifier {
         let Some(roots) = &anchors.roots else {
             return Verdict::Untrusted("no trust anchor is configured".to_owned());
         };
+
         let (verdict, usage) = match self.verify_as_client(roots, leaf, intermediates, now) {
             Ok(()) => (Verdict::Client, KeyUsage::client_auth()),
             Err(reason) => match self.verify_as_server(roots, leaf, intermediates, now) {
@@ -106,12 +108,12 @@ impl ClientCertVerifier for ClientVerifier {
         false
     }
 
-    /// No hints: the names of all system roots would make every handshake ten times as long.
+    /// Returns no hints, since listing all system roots would make every handshake ten times larger.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
 
-    /// Accepts every certificate; [`ClientVerifier::check`] decides about trust.
+    /// Accepts any certificate, deferring the trust decision to [`ClientVerifier::check`].
     fn verify_client_cert(
         &self,
         _: &CertificateDer<'_>,

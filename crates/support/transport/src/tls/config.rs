@@ -1,4 +1,4 @@
-//! Configuration of rustls for servers and clients.
+//! Server and client configuration for rustls.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use super::exporter_key_log::ExporterKeyLog;
 use super::trust::TrustAnchors;
 use crate::settings::{TlsSettings, TlsVersion};
 
-/// Creates the configuration of a TLS server: TLS 1.2 and 1.3, resumption by ticket, no 0-RTT, no renegotiation.
-/// rustls has only ciphers with forward secrecy and authenticated encryption. Clients are asked for a certificate if
-/// there is a `client_verifier`.
+/// Builds a server configuration for TLS 1.2 and 1.3 with ticket-based resumption, and without 0-RTT or renegotiation.
+///
+/// rustls only offers AEAD cipher suites with forward secrecy. Client certificates are requested if `client_verifier`
+/// is set.
 ///
 /// # Errors
-/// rustls does not accept the settings.
+/// Fails if rustls rejects the configuration.
 pub fn tls_server_config(
     certificates: &Arc<Certificates>,
     settings: &TlsSettings,
@@ -31,7 +32,7 @@ pub fn tls_server_config(
     let mut config = builder.with_cert_resolver(Arc::clone(certificates) as _);
     config.alpn_protocols.clone_from(&settings.alpn);
     config.ticketer = Arc::clone(&certificates.tickets) as _;
-    // One ticket is enough: a client returns with one connection, and that handshake brings the next ticket.
+    // One ticket suffices: a client reconnects with a single connection and then receives a new ticket.
     config.send_tls13_tickets = 1;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     // XEP-0388 §5: data that opens a session must not be replayable.
@@ -42,10 +43,10 @@ pub fn tls_server_config(
     Ok(Arc::new(config))
 }
 
-/// Creates the configuration of a TLS client (1.2 and 1.3) that trusts these authorities. `None` if there are none.
+/// Builds a client configuration for TLS 1.2 and 1.3 that trusts `anchors`, or returns `None` if there are no anchors.
 ///
 /// # Errors
-/// rustls does not accept the settings.
+/// Fails if rustls rejects the configuration.
 pub fn tls_client_config(anchors: &TrustAnchors) -> Result<Option<Arc<ClientConfig>>, rustls::Error> {
     let Some(roots) = &anchors.roots else {
         return Ok(None);
@@ -56,7 +57,7 @@ pub fn tls_client_config(anchors: &TrustAnchors) -> Result<Option<Arc<ClientConf
     Ok(Some(Arc::new(config)))
 }
 
-/// The cryptographic provider of all TLS connections.
+/// Returns the crypto provider used for all TLS connections.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }

@@ -1,4 +1,4 @@
-//! Contents of a certificate for operators (RFC 5280 §4.1).
+//! Human-readable certificate details (RFC 5280 §4.1).
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -13,7 +13,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::certificate_info::CertificateInfo;
 
-/// Contents of a certificate.
+/// Certificate fields formatted for display to administrators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateDetails {
     /// Distinguished name of the subject.
@@ -22,27 +22,27 @@ pub struct CertificateDetails {
     pub issuer: String,
     /// Serial number in hexadecimal.
     pub serial: String,
-    /// Subject names: domains, then other names with their type in front.
+    /// Domains, followed by any other subject names prefixed with their type.
     pub names: Vec<String>,
-    /// Valid from.
+    /// Start of the validity period.
     pub not_before: SystemTime,
-    /// Valid until.
+    /// End of the validity period.
     pub not_after: SystemTime,
     /// Type and size of the key, such as `ECDSA P-256`.
     pub key: String,
-    /// Signature algorithm: a name, or the OID of an unknown one.
+    /// Name of the signature algorithm, or its OID if unknown.
     pub signature: String,
-    /// SHA-256 fingerprint, as browsers and clients show it.
+    /// SHA-256 fingerprint, in the format shown by browsers and clients.
     pub fingerprint: String,
     /// Whether subject and issuer are the same.
     pub self_signed: bool,
 }
 
 impl CertificateDetails {
-    /// Parses a certificate.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// The parser's text, if this is no X.509 certificate.
+    /// Returns the parser's message if the input is not valid X.509.
     pub fn parse(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
         let info = CertificateInfo::parse(certificate)?;
@@ -61,7 +61,7 @@ impl CertificateDetails {
     }
 }
 
-/// SHA-256 of a certificate, in hexadecimal with colons.
+/// Returns a certificate's SHA-256 hash as colon-separated hexadecimal.
 pub(super) fn fingerprint(certificate: &[u8]) -> String {
     let mut text = String::new();
     for (index, byte) in Sha256::digest(certificate).iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Channel binding `tls-exporter` (RFC 9266), from the exporters of TLS 1.3 (RFC 8446 §7.5) and 1.2 (RFC 5705).
+//! Computes the `tls-exporter` channel binding (RFC 9266) for TLS 1.3 (RFC 8446 §7.5) and TLS 1.2 (RFC 5705).
 
 use rustls::SupportedCipherSuite;
 use rustls::crypto::tls13::OkmBlock;
@@ -9,7 +9,8 @@ use super::exporter_key_log::Secret;
 /// Exporter label (RFC 9266 §2). The context is present and empty.
 const LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// Channel binding data, known to both ends only. `None` if the server random of a TLS 1.2 handshake is missing.
+/// Derives the channel binding data, which only the two endpoints know. Returns `None` for TLS 1.2 if `server_random`
+/// is missing.
 pub(super) fn binding(
     suite: SupportedCipherSuite,
     secret: &Secret,
@@ -28,6 +29,7 @@ fn export13(suite: &Tls13CipherSuite, secret: &OkmBlock) -> Option<[u8; 32]> {
         .hkdf_provider
         .expander_for_okm(secret)
         .expand_block(&[&length, &label, &context]);
+
     let mut output = [0; 32];
     let [length, label, context] = hkdf_label(output.len(), b"exporter", empty_hash.as_ref());
     let expander = suite.hkdf_provider.expander_for_okm(&derived);
@@ -35,7 +37,7 @@ fn export13(suite: &Tls13CipherSuite, secret: &OkmBlock) -> Option<[u8; 32]> {
     Some(output)
 }
 
-/// `HkdfLabel` (RFC 8446 §7.1): length, label and context, the latter two with a length byte before them.
+/// Encodes an `HkdfLabel` (RFC 8446 §7.1) as the output length, followed by the length-prefixed label and context.
 fn hkdf_label(length: usize, label: &[u8], context: &[u8]) -> [Vec<u8>; 3] {
     let short = |bytes: &[u8]| u8::try_from(bytes.len()).expect("labels and hashes are under 256 bytes");
     let length = u16::try_from(length)
@@ -49,7 +51,7 @@ fn hkdf_label(length: usize, label: &[u8], context: &[u8]) -> [Vec<u8>; 3] {
 }
 
 fn export12(suite: &Tls12CipherSuite, secret: &Secret, server_random: &[u8; 32]) -> [u8; 32] {
-    // RFC 5705 §4: the two randoms, then the context with its length in two bytes.
+    // RFC 5705 §4: both randoms, then the empty context with its two-byte length prefix.
     let seed = [&secret.client_random[..], server_random, &[0, 0]].concat();
     let mut output = [0; 32];
     suite
@@ -58,7 +60,7 @@ fn export12(suite: &Tls12CipherSuite, secret: &Secret, server_random: &[u8; 32])
     output
 }
 
-/// Server random, from the first record that the server sends in a handshake.
+/// Extracts the server random from the `ServerHello`, which starts the server's first record.
 pub(super) fn server_random(record: &[u8]) -> Option<[u8; 32]> {
     const HANDSHAKE: u8 = 22;
     const SERVER_HELLO: u8 = 2;

@@ -1,8 +1,8 @@
-//! Data that rustls passes to callbacks during a handshake, stored for the connection it belongs to.
+//! Captures per-connection handshake data from rustls callbacks.
 //!
-//! rustls' unbuffered connection saves 4 KiB for each idle client. But it has no exporter, and does not report which
-//! certificate it sent. Both values pass through callbacks that do not know their connection. The callbacks run on the
-//! thread that drives the connection, so a thread-local record connects them.
+//! The unbuffered rustls API saves 4 KiB per idle client, but it has no exporter and does not report which certificate
+//! it sent. Both are only available through callbacks that cannot identify their connection. Because the callbacks run
+//! on the thread driving the handshake, a thread-local links them to it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -15,46 +15,47 @@ use super::certified_key::CertificateAndKey;
 /// Data collected during one handshake.
 #[derive(Default)]
 pub(super) struct Notes {
-    /// Host from the stream's `to`, for clients that send no SNI.
+    /// Host from the stream's `to` attribute, used when the client sends no SNI.
     pub(super) expected_host: Option<String>,
     pub(super) sni: Option<Box<str>>,
+    /// The certificate presented to the client.
     pub(super) served: Option<Arc<CertificateAndKey>>,
     pub(super) secret: Option<Secret>,
 }
 
-/// Input of the exporter. `OkmBlock` is wiped when dropped.
+/// Key material for the exporter. `OkmBlock` is zeroized on drop.
 pub(super) struct Secret {
     pub(super) client_random: [u8; 32],
-    /// TLS 1.3: the exporter secret. TLS 1.2: the master secret.
+    /// The exporter secret in TLS 1.3, or the master secret in TLS 1.2.
     pub(super) block: OkmBlock,
 }
 
 thread_local! {
-    static PINNED: RefCell<Option<Notes>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Notes>> = const { RefCell::new(None) };
 }
 
-/// Makes `notes` available to the callbacks while `work` drives their connection.
-pub(super) fn observe<R>(notes: &mut Notes, work: impl FnOnce() -> R) -> R {
-    PINNED.set(Some(std::mem::take(notes)));
+/// Exposes `data` to the callbacks while `work` drives the connection.
+pub(super) fn observe<R>(data: &mut Notes, work: impl FnOnce() -> R) -> R {
+    CURRENT.set(Some(std::mem::take(data)));
     let result = work();
-    *notes = PINNED.take().unwrap_or_default();
+    *data = CURRENT.take().unwrap_or_default();
     result
 }
 
 pub(super) fn expected_host() -> Option<String> {
-    PINNED.with_borrow(|notes| notes.as_ref()?.expected_host.clone())
+    CURRENT.with_borrow(|current| current.as_ref()?.expected_host.clone())
 }
 
 pub(super) fn record_certificate(sni: Option<&str>, pair: &Arc<CertificateAndKey>) {
-    PINNED.with_borrow_mut(|notes| {
-        if let Some(notes) = notes {
-            notes.sni = sni.map(Box::from);
-            notes.served = Some(Arc::clone(pair));
+    CURRENT.with_borrow_mut(|current| {
+    if let Some(data) = current {
+    data.sni = sni.map(Box::from);
+    data.served = Some(Arc::clone(pair));
         }
     });
 }
 
-/// Key log that writes no log: it records the exporter's input, and only while a handshake is observed.
+/// A `KeyLog` that captures the exporter's key material during `observe`. It never writes secrets to a log.
 #[derive(Debug)]
 pub(super) struct ExporterKeyLog;
 
@@ -66,9 +67,9 @@ impl KeyLog for ExporterKeyLog {
         if !self.will_log(label) || secret.len() > OkmBlock::MAX_LEN {
             return;
         }
-        PINNED.with_borrow_mut(|notes| {
-            if let Some(notes) = notes {
-                notes.secret = Some(Secret {
+        CURRENT.with_borrow_mut(|current| {
+        if let Some(data) = current {
+        data.secret = Some(Secret {
                     client_random,
                     block: OkmBlock::new(secret),
                 });

@@ -1,12 +1,12 @@
-//! Folder with installed and generated certificates, by domain.
+//! On-disk storage for installed and generated certificates.
 //!
-//! | file | content |
+//! | File | Contents |
 //! |---|---|
-//! | `<domain>.pem` | installed key and chain in one file, so that they are always read together |
-//! | `<domain>.shared` | version mark of the cluster-wide certificate installed last; a later local one stays |
-//! | `<domain>.previous.pem` | the replaced certificate |
-//! | `<domain>.crt`, `<domain>.key` | self-signed certificate of the first start; kept for clients that pinned it |
-//! | `<domain>.csr`, `<domain>.csr.key` | pending signing request and its key |
+//! | `<domain>.pem` | installed key and chain, in one file so that they are always read together |
+//! | `<domain>.shared` | version of the last cluster-wide certificate installed, so that a newer local one is kept |
+//! | `<domain>.previous.pem` | the previously installed certificate |
+//! | `<domain>.crt`, `<domain>.key` | self-signed certificate from first startup, kept for clients that pinned it |
+//! | `<domain>.csr`, `<domain>.csr.key` | pending certificate signing request (CSR) and its key |
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -19,7 +19,7 @@ use super::certified_key::{CertificateAndKey, CertificateError, CertificateFiles
 use super::details::CertificateDetails;
 use super::generate::{self, CertificateSubject, Generated, KeyKind};
 
-/// Folder with certificates by domain.
+/// A directory of certificates, keys and signing requests, named by domain.
 #[derive(Debug, Clone)]
 pub struct CertificateFolder {
     path: PathBuf,
@@ -28,38 +28,41 @@ pub struct CertificateFolder {
 /// A signing request whose certificate has not been installed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SigningRequest {
-    /// The request, PEM.
+    /// The PEM-encoded request.
     pub pem: String,
-    /// Time of creation.
+    /// Creation time.
     pub made_at: SystemTime,
 }
 
-/// Name of a submitted chain in errors, instead of the name of a file. It is not translated.
+/// Stands in for the file name in errors about a submitted chain. Not translated.
 const SUBMITTED_CHAIN: &str = "the chain";
-/// Name of a submitted key in errors, instead of the name of a file. It is not translated.
+/// Stands in for the file name in errors about a submitted key. Not translated.
 pub const SUBMITTED_KEY: &str = "the key";
 
 impl CertificateFolder {
-    /// Uses this folder. It is created with its first file.
+    /// Wraps `path`. The directory is created on first write.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }
 
-    /// Returns the installed certificate for `domain`, otherwise a self-signed one. Generates that if it is missing,
-    /// unreadable or out of date.
+    /// Returns the installed certificate for `domain`, falling back to a self-signed one.
+    ///
+    /// An unusable installed certificate is logged and skipped. The self-signed certificate is regenerated if it is
+    /// missing, unreadable or outside its validity period.
     ///
     /// # Errors
-    /// A new certificate cannot be generated or written. An installed one that is unusable is logged and passed over.
+    /// Fails if a new certificate cannot be generated or written.
     pub fn ensure(&self, domain: &str) -> Result<CertificateFiles, CertificateError> {
         if let Some(files) = self.installed(domain) {
             match files.read() {
                 Ok(_) => return Ok(files),
                 Err(error) => {
-                    tracing::error!(target: "transport", %error, "cannot use the installed certificate; using a self-signed one");
+                    tracing::error!(target: "transport", %error, "failed to load the installed certificate; falling back to a self-signed one");
                 }
             }
         }
+
         let (name, files) = (ascii(domain), self.self_signed(domain));
         let now = SystemTime::now();
         let is_usable = files
@@ -73,7 +76,7 @@ impl CertificateFolder {
         Ok(files)
     }
 
-    /// Installed certificate for `domain`, if any.
+    /// Returns the installed certificate for `domain`, if any.
     #[must_use]
     pub fn installed(&self, domain: &str) -> Option<CertificateFiles> {
         let file = self.file(domain, "pem");
@@ -81,10 +84,11 @@ impl CertificateFolder {
             .then(|| CertificateFiles::new(&file, &file).for_host(domain))
     }
 
-    /// Installs a chain and its key for `domain`. Keeps a copy of the replaced certificate.
+    /// Installs a chain and key for `domain`, keeping a copy of the previous certificate. Validate the input with
+    /// [`parse_pair`] first.
     ///
     /// # Errors
-    /// [`CertificateError::Write`] if the folder cannot be written. The texts are not checked: see [`parse_pair`].
+    /// Returns [`CertificateError::Write`] if the directory is not writable.
     pub fn install(&self, domain: &str, chain: &str, key: &str) -> Result<CertificateFiles, CertificateError> {
         let file = self.file(domain, "pem");
         let previous = self.file(domain, "previous.pem");
@@ -93,15 +97,16 @@ impl CertificateFolder {
             _ => Ok(()),
         };
         saved?;
+
         let key = key_in(key).unwrap_or(key).trim();
         self.write(&file, &format!("{key}\n{}", certificates_in(chain)), 0o600)?;
         Ok(CertificateFiles::new(&file, &file).for_host(domain))
     }
 
-    /// Installs the cluster-wide certificate for `domain`, and stores the mark of its version.
+    /// Installs the cluster-wide certificate for `domain` and records its version.
     ///
     /// # Errors
-    /// [`CertificateError::Write`] if the folder cannot be written.
+    /// Returns [`CertificateError::Write`] if the directory is not writable.
     pub fn install_shared(&self, domain: &str, chain: &str, key: &str, mark: &str) -> Result<(), CertificateError> {
         let is_installed = fs::read_to_string(self.file(domain, "pem"))
             .is_ok_and(|text| certificates_in(&text) == certificates_in(chain));
@@ -111,7 +116,7 @@ impl CertificateFolder {
         self.write(&self.file(domain, "shared"), mark, 0o600)
     }
 
-    /// Mark of the cluster-wide certificate installed last for `domain`.
+    /// Returns the version of the last cluster-wide certificate installed for `domain`.
     #[must_use]
     pub fn shared_mark(&self, domain: &str) -> Option<String> {
         fs::read_to_string(self.file(domain, "shared")).ok()
@@ -120,17 +125,17 @@ impl CertificateFolder {
     /// Generates and installs a new self-signed certificate for `domain`.
     ///
     /// # Errors
-    /// [`CertificateError::Generate`] or [`CertificateError::Write`].
+    /// Returns [`CertificateError::Generate`] or [`CertificateError::Write`].
     pub fn install_self_signed(&self, domain: &str) -> Result<CertificateFiles, CertificateError> {
         let Generated { public, key } = generate::self_signed(domain)?;
         self.install(domain, &public, &key)
     }
 
-    /// Creates a signing request for these domains and stores it for the first one. Replaces an older request.
+    /// Creates a signing request for `domains` and stores it under the first domain, replacing any earlier request.
     ///
     /// # Errors
-    /// [`CertificateError::None`] without a domain. [`CertificateError::Generate`] if a name does not fit into a
-    /// request. [`CertificateError::Write`] if the folder cannot be written.
+    /// Returns [`CertificateError::None`] if `domains` is empty, [`CertificateError::Generate`] if a name cannot be
+    /// encoded, or [`CertificateError::Write`] if the directory is not writable.
     pub fn create_request(
         &self,
         domains: &[String],
@@ -141,7 +146,7 @@ impl CertificateFolder {
             return Err(CertificateError::None);
         };
         let Generated { public, key } = generate::request(domains, kind, subject)?;
-        // The key is written first: a request without its key is useless, a key without its request is harmless.
+        // Write the key first: a request is useless without its key, whereas an orphaned key is harmless.
         self.write(&self.file(domain, "csr.key"), &key, 0o600)?;
         self.write(&self.file(domain, "csr"), &public, 0o644)?;
         Ok(SigningRequest {
@@ -150,7 +155,7 @@ impl CertificateFolder {
         })
     }
 
-    /// Pending signing request for `domain`.
+    /// Returns the pending signing request for `domain`, if any.
     #[must_use]
     pub fn pending_request(&self, domain: &str) -> Option<SigningRequest> {
         let file = self.file(domain, "csr");
@@ -159,8 +164,8 @@ impl CertificateFolder {
         Some(SigningRequest { pem, made_at })
     }
 
-    /// Known keys for `domain`, to match a chain that is submitted without one: of the pending request and those in
-    /// use.
+    /// Returns the candidate keys for a chain submitted without one: those of the pending request, the installed
+    /// certificate and the self-signed certificate.
     #[must_use]
     pub fn keys(&self, domain: &str) -> Vec<String> {
         let files = [
@@ -172,11 +177,11 @@ impl CertificateFolder {
         texts.filter_map(|text| key_in(&text).map(str::to_owned)).collect()
     }
 
-    /// Removes the pending signing request for `domain` if it has this key.
+    /// Removes the pending signing request for `domain` if it was created with `key`.
     pub fn remove_request(&self, domain: &str, key: &str) {
         let file = self.file(domain, "csr.key");
         if fs::read_to_string(&file).is_ok_and(|text| text.trim() == key.trim()) {
-            // If a file cannot be removed, the old request is only shown again.
+            // Failure is harmless: the request merely continues to show as pending.
             let _ = fs::remove_file(self.file(domain, "csr"));
             let _ = fs::remove_file(file);
         }
@@ -190,13 +195,14 @@ impl CertificateFolder {
         self.path.join(format!("{}.{kind}", file_stem(&ascii(domain))))
     }
 
-    /// Writes a temporary file and renames it, so that nobody reads half of it.
+    /// Writes a file atomically by renaming a temporary file into place.
     fn write(&self, file: &Path, text: &str, mode: u32) -> Result<(), CertificateError> {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.path)
             .map_err(|error| CertificateError::Write(self.path.clone(), error))?;
+
         let temporary = file.with_extension("new");
         let written = (|| {
             let mut out = OpenOptions::new()
@@ -215,18 +221,18 @@ impl CertificateFolder {
     }
 }
 
-/// Parses a submitted chain and key (PEM) and checks that they match. Errors call them "the chain" and "the key".
+/// Parses a submitted PEM chain and key and checks that they match. Errors refer to them as "the chain" and "the key".
 ///
 /// # Errors
-/// A text is not PEM, the key is of an unsupported type, or it does not match the certificate.
+/// Fails if either input is not valid PEM, or if the key is unsupported or does not match the certificate.
 pub fn parse_pair(chain: &str, key: &str) -> Result<CertificateAndKey, CertificateError> {
     CertificateFiles::new(SUBMITTED_CHAIN, SUBMITTED_KEY).parse(chain.as_bytes(), key.as_bytes())
 }
 
-/// Contents of each certificate in a submitted chain (PEM). Errors call it "the chain".
+/// Returns the details of each certificate in a submitted PEM chain, which errors refer to as "the chain".
 ///
 /// # Errors
-/// The text contains no certificate, or one that cannot be parsed.
+/// Fails if the chain is empty or contains a malformed certificate.
 pub fn read_chain(chain: &str) -> Result<Vec<CertificateDetails>, CertificateError> {
     let chain = parse_chain(Path::new(SUBMITTED_CHAIN), chain.as_bytes())?;
     let unreadable = |why| CertificateError::Unreadable(SUBMITTED_CHAIN.into(), why);
@@ -236,7 +242,7 @@ pub fn read_chain(chain: &str) -> Result<Vec<CertificateDetails>, CertificateErr
         .collect()
 }
 
-/// Private key block of a PEM text, which may contain other blocks.
+/// Returns the first private key block in PEM input, ignoring other blocks.
 #[must_use]
 pub fn key_in(text: &str) -> Option<&str> {
     const LABEL_END: &str = "PRIVATE KEY-----";
@@ -247,7 +253,7 @@ pub fn key_in(text: &str) -> Option<&str> {
     Some(&text[begin..end])
 }
 
-/// Certificate blocks of a PEM text.
+/// Returns the concatenated certificate blocks in PEM input, ignoring other blocks.
 #[must_use]
 pub fn certificates_in(mut text: &str) -> String {
     const END: &str = "-----END CERTIFICATE-----";
@@ -262,7 +268,7 @@ pub fn certificates_in(mut text: &str) -> String {
     blocks
 }
 
-/// File name for a domain. Characters that a host name cannot contain become underscores.
+/// Converts a domain to a safe file stem, replacing characters that are invalid in hostnames with underscores.
 fn file_stem(name: &str) -> String {
     let stem: String = name
         .chars()

@@ -1,4 +1,4 @@
-//! Generation of self-signed certificates and signing requests, as PEM.
+//! Generates PEM-encoded self-signed certificates and certificate signing requests (CSRs).
 
 use std::time::{Duration, SystemTime};
 
@@ -11,10 +11,10 @@ use super::certificates::ascii;
 use super::certified_key::CertificateError;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Validity of self-signed certificates: ten years, because clients do not trust them for their dates.
+/// Self-signed certificates are valid for ten years, since clients' trust in them does not depend on their dates.
 const LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
 
-/// Types of generated keys.
+/// The algorithm for a generated key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KeyKind {
     /// ECDSA on P-256: small and widely supported.
@@ -22,26 +22,26 @@ pub enum KeyKind {
     P256,
     /// ECDSA on P-384.
     P384,
-    /// RSA of 3072 bits, for authorities that sign nothing else.
+    /// 3072-bit RSA, for CAs that only sign RSA keys.
     Rsa3072,
 }
 
-/// Subject of a signing request (RFC 2986 §4.1), without the common name. Empty fields are left out.
+/// The subject of a signing request (RFC 2986 §4.1), excluding the common name. Empty fields are omitted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CertificateSubject {
-    /// Organisation (O).
+    /// Organization (O).
     pub organization: String,
-    /// Organisational unit (OU).
+    /// Organizational unit (OU).
     pub unit: String,
     /// Locality (L).
     pub city: String,
     /// State or province (ST).
     pub state: String,
-    /// Country (C): two letters.
+    /// Two-letter country code (C).
     pub country: String,
 }
 
-/// A certificate or signing request with its key, both PEM.
+/// A PEM-encoded certificate or signing request, together with its private key.
 pub(super) struct Generated {
     pub(super) public: String,
     pub(super) key: String,
@@ -54,7 +54,7 @@ pub(super) fn self_signed(domain: &str) -> Result<Generated, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let mut parameters = parameters(std::slice::from_ref(&name)).map_err(failed)?;
     let now = SystemTime::now();
-    // One day earlier, for clients whose clock is slow.
+    // Backdate by one day to tolerate clock skew.
     parameters.not_before = (now - DAY).into();
     parameters.not_after = (now + LIFETIME).into();
     let certificate = parameters.self_signed(&key).map_err(failed)?;
@@ -64,7 +64,7 @@ pub(super) fn self_signed(domain: &str) -> Result<Generated, CertificateError> {
     })
 }
 
-/// Generates a signing request for these domains. The first one becomes the common name.
+/// Generates a signing request for `domains`, using the first as the common name.
 pub(super) fn request(
     domains: &[String],
     kind: KeyKind,
@@ -78,6 +78,7 @@ pub(super) fn request(
         KeyKind::Rsa3072 => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_3072),
     };
     let key = key.map_err(failed)?;
+
     let mut parameters = parameters(&names).map_err(failed)?;
     for (part, value) in [
         (DnType::OrganizationName, &subject.organization),
@@ -90,6 +91,7 @@ pub(super) fn request(
             parameters.distinguished_name.push(part, value.as_str());
         }
     }
+
     let request = parameters.serialize_request(&key).map_err(failed)?;
     Ok(Generated {
         public: request.pem().map_err(failed)?,

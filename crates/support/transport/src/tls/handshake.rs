@@ -1,4 +1,4 @@
-//! A TLS handshake in progress, and its result.
+//! Drives the server side of a TLS handshake and collects the negotiated parameters.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -16,33 +16,35 @@ use super::tls_info::{ChannelBindings, TlsInfo};
 use crate::settings::TlsVersion;
 use crate::socket::Socket;
 
-/// Most bytes accepted from a client during a handshake. A hello has at most 2 KiB and a certificate chain seldom 8.
-/// rustls would buffer up to 64 KiB for each message.
+/// Maximum number of bytes a client may send during the handshake.
+///
+/// A `ClientHello` takes at most 2 KiB and certificate chains rarely reach 8 KiB, whereas rustls would buffer up to 64
+/// KiB per message.
 const HANDSHAKE_BYTES_MAX: usize = 32 << 10;
 
-/// A connection whose handshake is not complete.
+/// An incoming connection whose handshake is in progress.
 pub(super) struct Handshake {
     stream: Box<TlsStream>,
-    notes: Notes,
+    captured: Notes,
     server_random: Option<[u8; 32]>,
     received: usize,
 }
 
 impl Handshake {
     pub(super) fn new(socket: Socket, config: Arc<ServerConfig>, host: Option<&str>) -> Result<Self, rustls::Error> {
-        let notes = Notes {
+        let captured = Notes {
             expected_host: host.map(str::to_owned),
             ..Notes::default()
         };
         Ok(Self {
             stream: Box::new(TlsStream::new(socket, config)?),
-            notes,
+            captured,
             server_random: None,
             received: 0,
         })
     }
 
-    /// Ready when both sides have finished the handshake.
+    /// Drives the handshake until both sides have finished.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), TlsError>> {
         loop {
             if self.is_only_ticket_left() {
@@ -63,9 +65,10 @@ impl Handshake {
         }
     }
 
-    /// Whether only the session ticket is left to send. In TLS 1.3 the client finishes last (RFC 8446 §2), so the
-    /// ticket
-    /// can wait for the first response: one packet less for every login.
+    /// Returns whether only the session ticket remains to be sent.
+    ///
+    /// In TLS 1.3 the client finishes last (RFC 8446 §2), so the ticket can be coalesced with the first response,
+    /// saving a packet per login.
     fn is_only_ticket_left(&self) -> bool {
         let session = self.stream.session();
         !session.is_handshaking() && session.protocol_version() == Some(ProtocolVersion::TLSv1_3)
@@ -74,16 +77,16 @@ impl Handshake {
     fn poll_step(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, TlsError>> {
         let Self {
             stream,
-            notes,
+            captured,
             server_random,
             ..
         } = self;
-        let read = exporter_key_log::observe(notes, || stream.poll_handshake(cx));
+        let read = exporter_key_log::observe(captured, || stream.poll_handshake(cx));
         if server_random.is_none() {
             *server_random = exporter::server_random(stream.unsent());
         }
         if let Poll::Ready(Err(_)) = read {
-            // Send the alert if possible. Errors do not matter: the connection ends anyway.
+            // Send the alert on a best-effort basis, since the connection is closing anyway.
             let _ = stream.poll_drain(cx);
         }
         read.map_err(TlsError::from)
@@ -94,21 +97,21 @@ impl Handshake {
         let session = self.stream.session();
         let suite = session
             .negotiated_cipher_suite()
-            .expect("a finished handshake has agreed on a cipher suite");
+            .expect("a completed handshake has a cipher suite");
         let version = match session.protocol_version() {
             Some(ProtocolVersion::TLSv1_3) => TlsVersion::Tls13,
             _ => TlsVersion::Tls12,
         };
-        let secret = self.notes.secret.as_ref();
+        let secret = self.captured.secret.as_ref();
         let bindings = ChannelBindings {
             exporter: secret.and_then(|secret| exporter::binding(suite, secret, self.server_random.as_ref())),
-            server_end_point: self.notes.served.and_then(|pair| pair.info.end_point.clone()),
+            server_end_point: self.captured.served.and_then(|pair| pair.info.end_point.clone()),
         };
         let chain = session.peer_certificates().unwrap_or_default();
         let info = TlsInfo {
             version,
             cipher: suite.suite().as_str().unwrap_or("unknown"),
-            sni: self.notes.sni,
+            sni: self.captured.sni,
             alpn: session.alpn_protocol().map(Box::from),
             bindings,
             client: verifier.check(chain, UnixTime::now()).map(Box::new),

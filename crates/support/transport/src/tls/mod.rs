@@ -1,4 +1,5 @@
-//! TLS: certificates ([`Certificates`]), handshakes ([`TlsServer`], [`TlsClient`]) and their result ([`TlsInfo`]).
+//! TLS certificates ([`Certificates`]), handshakes ([`TlsServer`], [`TlsClient`]) and negotiated parameters
+//! ([`TlsInfo`]).
 
 mod certificate_info;
 mod certificates;

@@ -1,4 +1,4 @@
-//! Certificates that their authorities have revoked: certificate revocation lists (CRL, RFC 5280 §5) in files.
+//! Revocation checking against certificate revocation list (CRL) files (RFC 5280 §5).
 
 use std::cmp::Reverse;
 use std::fs;
@@ -19,20 +19,20 @@ use x509_parser::time::ASN1Time;
 use super::certified_key::{CertificateError, damaged};
 use super::config::provider;
 
-/// Largest accepted file in bytes. Large authorities have lists of 10 MB.
+/// Maximum file size in bytes. CRLs from large CAs reach 10 MB.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-/// First byte of a list in DER: the tag of a SEQUENCE.
+/// The ASN.1 SEQUENCE tag, with which every DER-encoded CRL starts.
 const DER_TAG: u8 = 0x30;
 
-/// Revocation lists, the newest first: of several lists for one certificate, only the first counts.
+/// A set of CRLs, sorted newest first because only the first CRL that applies to a certificate is consulted.
 #[derive(Debug, Clone, Default)]
 pub struct RevocationLists(Arc<[CertRevocationList<'static>]>);
 
 impl RevocationLists {
-    /// Reads the lists (PEM or DER) in these files, and in the files of these directories.
+    /// Loads PEM or DER CRLs from the given files and directories.
     ///
     /// # Errors
-    /// If one of them cannot be read, or is no revocation list.
+    /// Fails if any file is unreadable or is not a valid CRL.
     pub fn read(paths: &[PathBuf]) -> Result<Self, CertificateError> {
         let mut lists = Vec::new();
         for file in Self::files(paths)? {
@@ -44,10 +44,10 @@ impl RevocationLists {
         Ok(Self(lists.into_iter().map(|(_, list)| list).collect()))
     }
 
-    /// The files that [`read`](Self::read) reads.
+    /// Expands the directories in `paths`, returning the files that [`read`](Self::read) would load.
     ///
     /// # Errors
-    /// If a directory cannot be read.
+    /// Fails if a directory cannot be read.
     pub fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CertificateError> {
         let mut files = Vec::new();
         for path in paths {
@@ -61,7 +61,7 @@ impl RevocationLists {
         Ok(files)
     }
 
-    /// Checks a chain that is trusted otherwise. Certificates of authorities without a list here are accepted.
+    /// Checks an otherwise trusted chain for revoked certificates. Certificates whose CA has no CRL are accepted.
     pub(super) fn check(
         &self,
         roots: &RootCertStore,
@@ -72,7 +72,7 @@ impl RevocationLists {
     ) -> Result<(), rustls::Error> {
         let lists: Vec<&CertRevocationList<'_>> = self.0.iter().collect();
         let Ok(options) = RevocationOptionsBuilder::new(&lists) else {
-            // There are no lists.
+            // No CRLs are configured.
             return Ok(());
         };
         let options = options.with_status_policy(UnknownStatusPolicy::Allow).build();
@@ -83,7 +83,7 @@ impl RevocationLists {
     }
 }
 
-/// Files in a directory, without hidden ones.
+/// Lists the non-hidden files in a directory, sorted by name.
 fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -102,7 +102,7 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
 pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, CertificateError> {
     let failed = |error| CertificateError::Read(file.to_owned(), error);
     if fs::metadata(file).map_err(failed)?.len() > FILE_BYTES_MAX {
-        return Err(failed(io::Error::other("it is longer than 32 MiB")));
+        return Err(failed(io::Error::other("the file is larger than 32 MiB")));
     }
     let bytes = fs::read(file).map_err(failed)?;
     if bytes.first() == Some(&DER_TAG) {
@@ -116,13 +116,13 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<
     Ok(lists)
 }
 
-/// Parses a list, and returns it after the time of its issue.
+/// Parses a CRL, returning its issue date in Unix time along with the list.
 fn parse(file: &Path, der: &[u8]) -> Result<(i64, CertRevocationList<'static>), CertificateError> {
     let unusable = |why| CertificateError::RevocationList(file.to_owned(), why);
     let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
     if parsed.next_update().is_some_and(|next| next < ASN1Time::now()) {
         let file = file.display();
-        tracing::warn!(target: "transport", %file, "revocation list is out of date; get the authority's present one");
+        tracing::warn!(target: "transport", %file, "revocation list is out of date; download the current one from the CA");
     }
     let list = OwnedCertRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
     Ok((parsed.last_update().timestamp(), list.into()))

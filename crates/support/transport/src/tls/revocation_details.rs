@@ -1,4 +1,4 @@
-//! Contents of certificate revocation lists, for administrators.
+//! Human-readable details of certificate revocation lists (CRLs).
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
@@ -11,29 +11,29 @@ use x509_parser::time::ASN1Time;
 use super::certified_key::CertificateError;
 use super::revocation::{RevocationLists, read_file};
 
-/// Contents of a revocation list.
+/// A CRL summary for display to administrators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RevocationListDetails {
-    /// Distinguished name of the authority.
+    /// Distinguished name of the issuing CA.
     pub issuer: String,
-    /// Time of issue.
+    /// The CRL's `thisUpdate` time.
     pub issued_at: Timestamp,
-    /// Time by which the authority issues the next list.
+    /// Time by which the CA will issue the next CRL.
     pub next_at: Option<Timestamp>,
     /// Number of revoked certificates.
     pub certificates: usize,
-    /// The certificates that were revoked last: serial number in hexadecimal, and time.
+    /// The most recent revocations, as pairs of hexadecimal serial number and revocation time.
     pub latest: Vec<(String, Timestamp)>,
 }
 
-/// Certificates in [`RevocationListDetails::latest`].
+/// Maximum number of entries in [`RevocationListDetails::latest`].
 const LATEST_MAX: usize = 10;
 
 impl RevocationListDetails {
-    /// Reads the lists (PEM or DER) in these files, and in the files of these directories.
+    /// Summarizes the PEM or DER CRLs in the given files and directories.
     ///
     /// # Errors
-    /// If one of them cannot be read, or is no revocation list.
+    /// Fails if any file is unreadable or is not a valid CRL.
     pub fn read(paths: &[PathBuf]) -> Result<Vec<Self>, CertificateError> {
         let mut lists = Vec::new();
         for file in RevocationLists::files(paths)? {
@@ -61,7 +61,7 @@ impl RevocationListDetails {
     }
 }
 
-/// Saturates, because X.509 allows the last day of the year 9999 and `Timestamp` does not.
+/// Converts an ASN.1 time, saturating because X.509 allows the last day of 9999 but `Timestamp` does not.
 fn timestamp(time: ASN1Time) -> Timestamp {
     Timestamp::from_second(time.timestamp()).unwrap_or(Timestamp::MAX)
 }

@@ -1,4 +1,4 @@
-//! Server side of TLS handshakes: on a new socket (direct TLS) or within a stream (STARTTLS).
+//! Incoming TLS handshakes, either on a new socket (direct TLS) or within a stream (STARTTLS).
 
 use std::future::poll_fn;
 use std::io;
@@ -19,30 +19,30 @@ use crate::io::Io;
 use crate::settings::TlsSettings;
 use crate::socket::Socket;
 
-/// Reason for a failed TLS handshake.
+/// A TLS handshake failure.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The handshake took longer than [`TlsSettings::handshake_timeout`].
-    #[error("the TLS handshake took too long")]
+    #[error("the TLS handshake timed out")]
     Timeout,
-    /// The other side closed the connection.
-    #[error("the other side closed the connection during the TLS handshake")]
+    /// The remote end closed the connection.
+    #[error("the remote end closed the connection during the TLS handshake")]
     HungUp,
-    /// The other side's messages were larger than any legitimate ones.
-    #[error("the other side sent too much data in the TLS handshake")]
+    /// The remote end sent more data than any legitimate handshake needs.
+    #[error("the TLS handshake exceeded the size limit")]
     TooLarge,
-    /// The other side violated the protocol, shares no version or cipher with this one, does not speak TLS, or has an
-    /// invalid certificate.
+    /// The remote end violated the protocol, has no version or cipher suite in common, does not speak TLS, or presented
+    /// an invalid certificate.
     #[error("the TLS handshake failed: {0}")]
     Protocol(#[source] rustls::Error),
-    /// The network failed.
+    /// An I/O error occurred.
     #[error("the connection failed during the TLS handshake: {0}")]
     Socket(#[source] io::Error),
-    /// Unencrypted bytes came before the handshake; an attacker may have injected them.
-    #[error("unencrypted bytes came before the TLS handshake")]
+    /// Unexpected plaintext preceded the handshake, possibly injected by an attacker.
+    #[error("unexpected plaintext before the TLS handshake")]
     Pipelined,
-    /// The connection uses TLS already.
-    #[error("the connection uses TLS already")]
+    /// STARTTLS was attempted on an encrypted connection.
+    #[error("the connection is already encrypted")]
     Twice,
 }
 
@@ -70,7 +70,7 @@ impl From<Failure> for TlsError {
     }
 }
 
-/// Accepts TLS connections, for any number of listeners.
+/// A TLS acceptor that can be shared between listeners.
 #[derive(Debug, Clone)]
 pub struct TlsServer {
     config: Arc<ServerConfig>,
@@ -79,10 +79,10 @@ pub struct TlsServer {
 }
 
 impl TlsServer {
-    /// Creates a TLS server. Certificates and trust anchors can be replaced later, the settings cannot.
+    /// Creates an acceptor. Certificates and trust anchors can be replaced later, but `settings` are fixed.
     ///
     /// # Errors
-    /// rustls does not accept the settings.
+    /// Fails if rustls rejects the configuration.
     pub fn new(
         certificates: &Arc<Certificates>,
         anchors: TrustAnchors,
@@ -103,29 +103,29 @@ impl TlsServer {
         self.client_verifier.set_trust_anchors(anchors);
     }
 
-    /// Configuration for rustls.
+    /// Returns the underlying rustls configuration.
     pub fn config(&self) -> &Arc<ServerConfig> {
         &self.config
     }
 
-    /// Direct TLS (XEP-0368): the client speaks TLS from the first byte.
+    /// Performs a direct TLS handshake (XEP-0368) on a new socket.
     ///
     /// # Errors
-    /// The handshake fails or takes too long: see [`TlsError`].
+    /// Returns a [`TlsError`] if the handshake fails or times out.
     pub async fn accept(&self, socket: impl Into<Socket>) -> Result<(Io, TlsInfo), TlsError> {
         counted(self.handshake(socket.into(), None).await)
     }
 
-    /// STARTTLS. Call it after `<proceed/>` was sent and drained.
+    /// Upgrades a connection with STARTTLS after `<proceed/>` has been sent and flushed.
     ///
-    /// `unread` has the bytes that were read after `<starttls/>`. There must be none: they came unencrypted, perhaps
-    /// from
-    /// an attacker, and would be taken for the client's (CVE-2011-0411). `host` is the stream's `to`, for clients that
-    /// send no SNI.
+    /// `unread` holds any bytes received after `<starttls/>` and must be empty. Otherwise, plaintext injected by an
+    /// attacker could be treated as part of the encrypted stream (CVE-2011-0411).
+    ///
+    /// `host` is the stream's `to` attribute, which selects the certificate if the client sends no SNI.
     ///
     /// # Errors
-    /// [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` uses TLS, and those of
-    /// [`Self::accept`].
+    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` is already encrypted, or
+    /// any error from [`Self::accept`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], host: Option<&str>) -> Result<(Io, TlsInfo), TlsError> {
         match plain_socket(io, unread) {
             Ok(socket) => counted(self.handshake(socket, host).await),
@@ -142,7 +142,7 @@ impl TlsServer {
     }
 }
 
-/// Returns the socket for a handshake after `<starttls/>`, if nothing is left to read or to write.
+/// Unwraps the socket for a STARTTLS handshake, failing if any plaintext is still buffered in either direction.
 pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
     if !unread.is_empty() {
         return Err(TlsError::Pipelined);
@@ -150,7 +150,7 @@ pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
     let Io::Plain(plain) = io else {
         return Err(TlsError::Twice);
     };
-    let unwritten = || TlsError::Socket(io::Error::other("a response was not written yet"));
+    let unwritten = || TlsError::Socket(io::Error::other("plaintext output was not flushed before STARTTLS"));
     plain.into_socket().ok_or_else(unwritten)
 }
 

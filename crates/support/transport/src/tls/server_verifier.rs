@@ -1,4 +1,4 @@
-//! Check of server certificates on outgoing connections.
+//! Server certificate verification for outgoing connections.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::client::InvalidCertificate;
 use super::client_certificate::{ClientCertificate, Verdict};
 use super::trust::TrustAnchors;
 
-/// Checks server certificates. Its trust anchors can be replaced.
+/// Verifies server certificates against trust anchors that can be replaced at runtime.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     provider: Arc<CryptoProvider>,
@@ -40,7 +40,7 @@ impl ServerVerifier {
         self.anchors.store(Arc::new(anchors));
     }
 
-    /// Returns the error of a certificate that the handshake has accepted in spite of it.
+    /// Returns the verification error, if any, for a certificate that the `Report` policy let through.
     pub(super) fn reported_error(
         &self,
         chain: &[CertificateDer<'_>],
@@ -57,7 +57,7 @@ impl ServerVerifier {
         checked.err().map(|error| error.to_string())
     }
 
-    /// Checks the chain, its dates, revocations and the name. Only names in subjectAltName count.
+    /// Verifies the chain, validity period, revocation status and name. Only subjectAltName entries are considered.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -81,7 +81,8 @@ impl ServerVerifier {
     }
 }
 
-/// Whether a certificate names the XMPP server in another way than by a dNSName, which is all that rustls reads.
+/// Returns whether an SRVName or xmppAddr identifies the server. This supplements rustls, which only checks dNSName
+/// entries.
 fn names_service(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let mut certificate = ClientCertificate::without_names(leaf, Verdict::ServerOnly);
     certificate.read_names(leaf);

@@ -1,9 +1,8 @@
-//! TLS over a socket, on rustls' unbuffered connection: the buffers belong to the thread, not to the connection.
+//! An incoming TLS stream that uses the unbuffered rustls API with thread-local buffers.
 //!
-//! rustls' usual connection keeps a buffer of 4 KiB for incoming records, reads 4 KiB at a time, and copies outgoing
-//! data
-//! once more. This one reads all available bytes into the thread's buffer, decrypts them there and passes them to the
-//! session. It keeps only incomplete records.
+//! The buffered API keeps a 4 KiB receive buffer per connection, reads 4 KiB at a time and makes an extra copy of
+//! outgoing data. This stream instead reads all available data into a thread-local buffer, decrypts it there and passes
+//! it to the session, retaining only incomplete records.
 
 use std::io;
 use std::pin::Pin;
@@ -20,30 +19,30 @@ use crate::socket::Socket;
 use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
-/// Largest incomplete record or handshake message that is buffered for a client. A full record has slightly more than
-/// 16 KiB, and handshakes have their own limit below this one.
+/// Maximum size of a buffered partial record or handshake message. A full record is slightly over 16 KiB, and
+/// handshakes have their own, lower limit.
 const UNFINISHED_BYTES_MAX: usize = 40 << 10;
-/// Size of a read during a handshake: enough for most hellos, and little of the data after them.
+/// Read size during the handshake, which fits most `ClientHello` messages without reading far ahead.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
-/// Smallest read, whatever is left of the budget: enough for a chat message with its record.
+/// Minimum read size regardless of the remaining budget, enough for a record containing a chat message.
 const READ_BYTES_MIN: usize = 4 << 10;
 
-/// A TLS connection.
+/// The server side of a TLS connection.
 pub struct TlsStream {
     pub(super) socket: Socket,
     pub(super) session: UnbufferedServerConnection,
-    /// Beginning of a record whose end has not arrived yet.
+    /// Ciphertext of a record that has not fully arrived yet.
     pub(super) unfinished: Vec<u8>,
     pub(super) unsent: WriteBuffer,
-    /// Bytes of `unsent` that are a session ticket. Not urgent: it is sent with the first response.
+    /// Number of bytes in `unsent` that belong to a session ticket, which is held back until the first response.
     pub(super) ticket_bytes: usize,
-    /// Decrypted bytes that were not read yet; only after a handshake and with [`AsyncRead`].
+    /// Plaintext not yet consumed, left over from the handshake or from an [`AsyncRead`] call.
     unread: BytesMut,
     pub(super) received_close_notify: bool,
     pub(super) sent_close_notify: bool,
 }
 
-/// Error that ends a connection.
+/// A fatal connection error.
 pub(super) enum Failure {
     Tls(rustls::Error),
     Socket(io::Error),
@@ -79,7 +78,8 @@ impl TlsStream {
         self.unsent.len()
     }
 
-    /// Reads once for the handshake and returns the number of bytes; 0: the client has closed. Keeps early stream data.
+    /// Performs one handshake read and returns the number of bytes read, or 0 at EOF. Any application data is kept for
+    /// later.
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Failure>> {
         let mut early = std::mem::take(&mut self.unread);
         let read = thread_buffers::incoming(|buffer| {
@@ -100,6 +100,7 @@ impl TlsStream {
             take(&unread);
             return Poll::Ready(Ok(unread.len()));
         }
+
         let mut total = 0;
         thread_buffers::incoming(|buffer| {
             while total < budget && !self.received_close_notify {
@@ -136,6 +137,7 @@ impl TlsStream {
         let mut free = ReadBuf::new(&mut buffer[kept..end]);
         ready!(Pin::new(&mut self.socket).poll_read(cx, &mut free)).map_err(Failure::Socket)?;
         let read = free.filled().len();
+
         let incoming = &mut buffer[..kept + read];
         incoming[..kept].copy_from_slice(&self.unfinished);
         let used = self.process(incoming, take).map_err(Failure::Tls)?;
@@ -143,7 +145,7 @@ impl TlsStream {
         Poll::Ready(Ok(read))
     }
 
-    /// Passes records to rustls and returns how many bytes it has used. Its replies are appended to `unsent`.
+    /// Feeds records to rustls and returns the number of bytes consumed. Any replies are appended to `unsent`.
     fn process(&mut self, incoming: &mut [u8], mut take: impl FnMut(&[u8])) -> Result<usize, rustls::Error> {
         let mut used = 0;
         loop {
@@ -173,7 +175,7 @@ impl TlsStream {
         }
     }
 
-    /// Queues the alert that rustls may have for the client after an error.
+    /// Queues the alert that rustls generated for an error, if any.
     fn queue_alert(&mut self, rest: &mut [u8]) {
         if let Ok(ConnectionState::EncodeTlsData(data)) = self.session.process_tls_records(rest).state {
             queue_record(data, &mut self.unsent);
@@ -195,7 +197,7 @@ impl TlsStream {
         Ok(())
     }
 
-    /// Sends rustls' own records as far as the socket accepts them; the rest goes before the next batch.
+    /// Flushes protocol records without blocking. Any remainder is sent ahead of the next batch.
     fn flush_replies(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.poll_drain(cx) {
             Poll::Ready(Err(error)) => Err(error),

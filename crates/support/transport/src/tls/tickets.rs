@@ -1,4 +1,4 @@
-//! Session tickets: returning clients skip half of the handshake, and the server stores nothing for them.
+//! Stateless TLS session resumption with tickets, which lets returning clients use an abbreviated handshake.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use arc_swap::ArcSwap;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::ProducesTickets;
 
-/// Ticket encryption with replaceable keys.
+/// A session ticket encrypter with rotatable keys.
 ///
-/// The keys are replaced with the certificates: a resumed session binds to the certificate of the session before it
-/// (RFC 5929 §4), and only the present one is known.
+/// The keys are rotated whenever the certificates change. A resumed session's channel binding refers to the original
+/// session's certificate (RFC 5929 §4), but only the current one is available.
 pub(super) struct Tickets {
     current: ArcSwap<Arc<dyn ProducesTickets>>,
 }

@@ -1,16 +1,17 @@
-//! Result of a TLS handshake, for authentication.
+//! Negotiated TLS parameters, as needed for authentication.
 
 use super::client_certificate::ClientCertificate;
 use crate::settings::TlsVersion;
 
-/// Parameters of a TLS connection. Not stored with it, because a session needs them only until the client is known.
+/// The parameters of a TLS connection. They are kept separate from it because a session only needs them until the
+/// client has authenticated.
 #[derive(Debug, Clone)]
 pub struct TlsInfo {
     /// The protocol version.
     pub version: TlsVersion,
-    /// The cipher suite by its IANA name.
+    /// IANA name of the cipher suite.
     pub cipher: &'static str,
-    /// Server name requested by the client (SNI), for the log. The stream's `to` decides.
+    /// Server name requested by the client, used for logging. The stream's `to` attribute is authoritative.
     pub sni: Option<Box<str>>,
     /// Negotiated application protocol (ALPN), if the client offered any.
     pub alpn: Option<Box<[u8]>>,
@@ -20,10 +21,10 @@ pub struct TlsInfo {
     pub client: Option<Box<ClientCertificate>>,
 }
 
-/// Channel binding data by type (XEP-0440 announces the types).
+/// Channel binding data for each supported type, as advertised through XEP-0440.
 #[derive(Debug, Clone, Default)]
 pub struct ChannelBindings {
-    /// `tls-exporter`, RFC 9266.
+    /// `tls-exporter` (RFC 9266).
     pub exporter: Option<[u8; 32]>,
     /// `tls-server-end-point` (RFC 5929 §4), for the certificate sent to this client.
     pub server_end_point: Option<Box<[u8]>>,

@@ -1,4 +1,4 @@
-//! Trust anchors: the authorities that this server trusts.
+//! Trust anchors: the CAs that this server trusts.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use rustls::RootCertStore;
 use super::certified_key::{CertificateError, read_chain};
 use super::revocation::RevocationLists;
 
-/// Files in which Linux distributions store trusted roots.
+/// CA bundle locations used by Linux distributions.
 const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
@@ -16,7 +16,7 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Trusted authorities, and the certificates that they have revoked.
+/// Trusted CAs and their revocation lists.
 #[derive(Debug, Clone, Default)]
 pub struct TrustAnchors {
     pub(super) roots: Option<Arc<RootCertStore>>,
@@ -24,14 +24,14 @@ pub struct TrustAnchors {
 }
 
 impl TrustAnchors {
-    /// Reads the roots from `files`, and the system's if `system` is set.
+    /// Loads root certificates from `files`, and from the system bundle if requested.
     ///
     /// # Errors
-    /// One of `files` cannot be read, or has a certificate that cannot be a root. The error names it.
+    /// Fails if one of `files` is unreadable or contains a certificate that cannot be used as a root.
     pub fn read(files: &[PathBuf], system: bool) -> Result<Self, CertificateError> {
         let mut roots = RootCertStore::empty();
         if system && let Some(bundle) = SYSTEM_BUNDLES.iter().map(Path::new).find(|file| file.exists()) {
-            // An unreadable root among the system's hundred must not prevent the start.
+            // One malformed root in the system bundle must not prevent startup.
             roots.add_parsable_certificates(read_chain(bundle)?);
         }
         for file in files {
@@ -46,7 +46,7 @@ impl TrustAnchors {
         })
     }
 
-    /// Does not trust the certificates in these lists.
+    /// Sets the revocation lists that certificates are checked against.
     #[must_use]
     pub fn with_revocations(self, revocations: &RevocationLists) -> Self {
         Self {
@@ -55,12 +55,12 @@ impl TrustAnchors {
         }
     }
 
-    /// Number of trusted authorities.
+    /// Returns the number of trusted CAs.
     pub fn len(&self) -> usize {
         self.roots.as_ref().map_or(0, |roots| roots.len())
     }
 
-    /// Whether no authority is trusted.
+    /// Returns `true` if there are no trusted CAs.
     pub fn is_empty(&self) -> bool {
         self.roots.is_none()
     }

@@ -1,4 +1,4 @@
-//! Choice of the certificate for a client, and errors in certificate files.
+//! Certificate selection, reloading and generation.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -21,7 +21,7 @@ fn server_with(pairs: Vec<CertificateAndKey>) -> TlsServer {
     TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).unwrap()
 }
 
-/// First name in the certificate that `client` receives.
+/// Returns the first name in the certificate presented to `client`.
 async fn received_name(client: &Client, server: &TlsServer) -> String {
     let (client, _io, info) = client.connect_to(server).await;
     let leaf = &client.get_ref().1.peer_certificates().unwrap()[0];
@@ -107,7 +107,7 @@ async fn client_gets_a_key_type_that_it_supports() {
     let (connected, _io, info) = client_for("example.org").connect_to(&server).await;
     let leaf = connected.get_ref().1.peer_certificates().unwrap()[0].clone();
     assert_eq!(leaf, first_certificate(&edwards));
-    // The authority signs with ECDSA and SHA-256, so the channel binding uses SHA-256.
+    // The CA signs with ECDSA and SHA-256, so the channel binding uses SHA-256.
     assert_eq!(
         info.bindings.server_end_point.as_deref(),
         Some(Sha256::digest(&leaf).as_slice())
@@ -272,7 +272,7 @@ fn self_signed_certificate_is_generated_once() {
     assert_eq!(
         first_certificate(&CertificateFolder::new(&folder).ensure("B\u{dc}CHER.example").unwrap()),
         generated,
-        "the same certificate is used again"
+        "the existing certificate is reused"
     );
     fs::write(&files.key, "").unwrap();
     assert_ne!(

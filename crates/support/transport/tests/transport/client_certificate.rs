@@ -1,4 +1,4 @@
-//! Client certificates: their names and trust. None of them can make the handshake fail, unless it is too large.
+//! Client certificate name extraction and verification. Only an oversized chain aborts the handshake.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,7 +30,8 @@ fn named(names: Vec<SanType>) -> CertificateParams {
     parameters
 }
 
-/// Connects with a certificate from `issuer` to a server that trusts `trusted`; returns the server's view of it.
+/// Presents a certificate from `issuer` to a server that trusts `trusted`, and returns the server's verification
+/// result.
 async fn checked(
     trusted: &Authority,
     issuer: &Authority,
@@ -86,7 +87,7 @@ async fn srv_names_and_xmpp_addresses_are_kept_apart() {
     assert_eq!(
         seen.srv_names,
         ["_xmpp-server.example.org"],
-        "only the name with the right string type"
+        "names with the wrong string type are ignored"
     );
     assert!(seen.xmpp_addresses.is_empty() && seen.dns_names.is_empty());
     assert_eq!(SRV_NAME.last(), Some(&7));
@@ -211,7 +212,7 @@ async fn trust_anchors_can_be_added_later() {
     assert_eq!(
         info.client.unwrap().verdict,
         Verdict::Client,
-        "a resumed session is checked with the present anchors"
+        "a resumed session is verified against the current anchors"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Accepting connections when the process has no free file descriptor.
+//! Listener behavior under file descriptor exhaustion.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -23,7 +23,7 @@ impl Drop for Server {
 
 #[test]
 fn listener_recovers_after_running_out_of_descriptors() {
-    // The test runs itself again as the server, because the limit applies to a whole process.
+    // The limit is per process, so the test re-executes itself to act as the server.
     if std::env::var_os(CHILD).is_some() {
         return child_process();
     }
@@ -61,7 +61,7 @@ fn listener_recovers_after_running_out_of_descriptors() {
     assert_eq!(visit(address).unwrap(), "hello");
 }
 
-/// Connects and returns what the server sends before it closes; an error if it closes without data.
+/// Connects and returns everything the server sends before closing the connection.
 fn visit(address: SocketAddr) -> std::io::Result<String> {
     let mut client = TcpStream::connect(address)?;
     client.set_read_timeout(Some(Duration::from_secs(20)))?;

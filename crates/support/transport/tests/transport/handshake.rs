@@ -1,4 +1,4 @@
-//! TLS handshakes: negotiated parameters, refused ones, and timeouts.
+//! Incoming TLS handshakes: negotiation, rejection and timeouts.
 
 use std::future::poll_fn;
 use std::process::Stdio;
@@ -67,7 +67,7 @@ async fn ticket_is_sent_with_the_first_response_and_queued_data_with_close_notif
     for (version, is_delayed) in [(&TLS12, false), (&TLS13, true)] {
         let (mut client, mut io, _) = client_with_versions(&[version]).connect_to(&server()).await;
         assert_eq!(io.pending() > 0, is_delayed, "{version:?}");
-        // Reading does not send the ticket alone, whether data has arrived or not.
+        // Reading must not flush the ticket, whether or not data has arrived.
         let mut unread = BytesMut::new();
         poll_fn(|cx| {
             assert!(io.poll_fill(cx, &mut unread, 64).is_pending());
@@ -96,7 +96,7 @@ async fn ticket_is_sent_with_the_first_response_and_queued_data_with_close_notif
 #[tokio::test]
 async fn channel_binding_works_after_a_hello_retry() {
     let provider = rustls::crypto::CryptoProvider {
-        // The client's first key share is of a group that the server does not support.
+        // The client's first key share uses a group that the server does not support.
         kx_groups: vec![kx_group::MLKEM768, kx_group::X25519],
         ..rustls::crypto::aws_lc_rs::default_provider()
     };
@@ -148,7 +148,7 @@ async fn versions_older_than_configured_are_refused() {
     );
 }
 
-/// OpenSSL still supports versions and ciphers that rustls never had.
+/// Uses OpenSSL because rustls has never supported these versions and ciphers.
 #[tokio::test]
 #[ignore = "needs openssl"]
 async fn obsolete_versions_and_weak_ciphers_are_refused() {
@@ -168,12 +168,12 @@ async fn obsolete_versions_and_weak_ciphers_are_refused() {
     assert_eq!(good.unwrap().1.cipher, "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256");
 }
 
-/// Result of the server's handshake with `openssl s_client` and these options.
+/// Runs `openssl s_client` with `options` and returns the server's handshake result.
 async fn openssl(options: &[&str]) -> Result<(Io, transport::TlsInfo), TlsError> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut child = tokio::process::Command::new(testenv::Prerequisite::Utilities.program("openssl").unwrap())
         .args(["s_client", "-connect", &listener.local_addr().unwrap().to_string()])
-        // Without this, OpenSSL's own security level would refuse these options.
+        // Lower the security level, or OpenSSL itself would reject these options.
         .args(options.iter().map(|option| match *option {
             "-cipher" => "-cipher".to_owned(),
             cipher if !cipher.starts_with('-') => format!("{cipher}:@SECLEVEL=0"),
@@ -189,7 +189,7 @@ async fn openssl(options: &[&str]) -> Result<(Io, transport::TlsInfo), TlsError>
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .expect("openssl is installed: cargo xtask test does that");
+        .expect("failed to run openssl; cargo xtask test installs it");
     let accepted = async {
         let (socket, _) = listener.accept().await.unwrap();
         server().accept(socket).await
@@ -213,7 +213,7 @@ async fn other_protocols_are_refused_at_once_with_an_alert() {
         assert!(matches!(outcome, Err(TlsError::Protocol(_))), "{outcome:?}");
         let mut answer = Vec::new();
         let _ = in_time(client.read_to_end(&mut answer)).await;
-        assert_eq!(answer.first(), Some(&21), "an alert record");
+        assert_eq!(answer.first(), Some(&21), "expected an alert record");
     }
 }
 
@@ -221,7 +221,7 @@ async fn other_protocols_are_refused_at_once_with_an_alert() {
 async fn endless_hello_is_refused_at_the_size_limit() {
     let (mut client, socket) = socket_pair().await;
     let flood = tokio::spawn(async move {
-        // A client hello of 64 KiB minus one, in records of 16 KiB.
+        // A ClientHello of 65,535 bytes, split into 16 KiB records.
         let mut record = vec![22, 3, 1, 0x40, 0x00];
         record.resize(5 + 0x4000, 0);
         record[5..9].copy_from_slice(&[1, 0, 0xff, 0xff]);

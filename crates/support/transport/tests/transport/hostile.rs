@@ -13,7 +13,7 @@ use transport::TlsServer;
 
 use super::support::{client, in_time, server, socket_pair};
 
-/// A valid client hello.
+/// Returns a valid `ClientHello` record.
 fn hello() -> Vec<u8> {
     let name = ServerName::try_from("localhost").unwrap();
     let mut bytes = Vec::new();
@@ -49,7 +49,7 @@ fn record(bytes: &[u8]) -> Vec<u8> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
-    /// Whatever is wrong with a hello, only its handshake fails.
+    /// A corrupted `ClientHello` must fail its handshake without causing a panic or hang.
     #[test]
     fn malformed_hello_fails_only_the_handshake(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
@@ -75,7 +75,7 @@ proptest! {
     }
 }
 
-/// RFC 9325 §3.5. OpenSSL's client renegotiates on the input `R`.
+/// See RFC 9325 §3.5. `openssl s_client` renegotiates when it reads `R` on stdin.
 #[tokio::test]
 #[ignore = "needs openssl"]
 async fn renegotiation_is_refused() {

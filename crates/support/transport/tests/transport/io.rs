@@ -14,7 +14,7 @@ use super::support::{client_with_versions, in_time, server, socket_pair};
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
-/// Both ends of a connection: without TLS, with TLS 1.2 and with TLS 1.3.
+/// Returns a labeled connection pair for each of plaintext, TLS 1.2 and TLS 1.3.
 async fn connections() -> Vec<(&'static str, Box<dyn Stream>, Io)> {
     let (client, socket) = socket_pair().await;
     let (old, old_io, _) = client_with_versions(&[&TLS12]).connect_to(&server()).await;
@@ -30,7 +30,7 @@ fn pattern(length: usize) -> Vec<u8> {
     (0..length).map(|at| u8::try_from(at % 251).unwrap()).collect()
 }
 
-/// Waits until at least `length` bytes can be read (with TLS: in whole records).
+/// Waits until at least `length` bytes of payload are readable, allowing for TLS record overhead.
 async fn wait_for_bytes(io: &Io, length: usize) {
     let records = if io.is_encrypted() { length / 300 * 21 } else { 0 };
     let mut available = vec![0; 2 * length];
@@ -99,7 +99,7 @@ async fn budget_limits_each_read() {
         }
         let mut received = BytesMut::new();
         let first = in_time(io.fill(&mut received, 1000)).await.unwrap();
-        // With TLS, one short read may bring several records.
+        // With TLS, even the minimum read size can yield several records.
         assert!((1..=4096).contains(&first), "{kind}: {first}");
         while received.len() < 30_000 {
             assert!(in_time(io.fill(&mut received, 1000)).await.unwrap() <= 4096, "{kind}");
@@ -127,9 +127,9 @@ async fn end_of_stream_is_a_read_of_zero_bytes() {
         assert_eq!(
             in_time(io.fill(&mut received, 4096)).await.unwrap(),
             0,
-            "{kind}: also at the next read"
+            "{kind}: subsequent reads also return 0"
         );
-        // The sending direction is still open.
+        // The write half is still open.
         io.send(|batch| batch.extend_from_slice(b"farewell")).unwrap();
         io.shutdown().await.unwrap();
         let mut answer = Vec::new();
@@ -242,7 +242,7 @@ async fn forged_record_ends_the_connection_with_an_alert() {
 #[tokio::test]
 async fn records_arriving_byte_by_byte_are_reassembled() {
     for version in [&TLS12, &TLS13] {
-        // A relay passes the client's bytes on one at a time.
+        // A relay forwards the client's data one byte at a time.
         let (client_socket, mut middle_client) = socket_pair().await;
         let (middle_server, server_socket) = socket_pair().await;
         middle_server.set_nodelay(true).unwrap();

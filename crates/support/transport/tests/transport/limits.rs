@@ -11,7 +11,7 @@ use transport::{Accepted, BindError, ConnectionLimiter, ConnectionLimits, Listen
 
 use super::support::{default_limiter, eventually, in_time, listen};
 
-/// Opens connections until one is refused; returns those accepted and their number.
+/// Opens connections until one is rejected, and returns the accepted connections and their count.
 async fn fill(address: SocketAddr, accepted: &mut mpsc::Receiver<Accepted>) -> (Vec<(Accepted, TcpStream)>, usize) {
     let mut open = Vec::new();
     loop {
@@ -101,7 +101,7 @@ async fn closed_connections_are_no_longer_counted() {
         }
     }
     eventually(|| limiter.open() == 0 && limiter.open_from(address.ip()) == 0).await;
-    assert_eq!(Arc::strong_count(&limiter), 2, "the listener and this test");
+    assert_eq!(Arc::strong_count(&limiter), 2, "only the listener and this test hold the limiter");
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,8 +126,8 @@ async fn connections_above_the_accept_rate_wait_and_are_served() {
         accepted.recv().await.unwrap();
     }
     let times = times.lock().unwrap();
-    assert!(times[4] < 10, "a burst of five at once: {times:?}");
-    assert!((900..1100).contains(&times[14]), "ten more take a second: {times:?}");
+    assert!(times[4] < 10, "the first five are accepted immediately: {times:?}");
+    assert!((900..1100).contains(&times[14]), "the next ten take one second: {times:?}");
 }
 
 #[tokio::test]
@@ -140,7 +140,7 @@ async fn stopped_listener_frees_its_port_and_keeps_its_connections() {
     let connection = in_time(accepted.recv()).await.unwrap();
     assert!(connection.socket.as_tcp().unwrap().nodelay().unwrap());
     drop(stop);
-    // The accept loop has ended, and with it the sender.
+    // The accept loop has exited and dropped the sender.
     assert!(in_time(accepted.recv()).await.is_none());
     let again = Listener::bind(address, ListenerSettings::default(), default_limiter());
     assert_eq!(again.unwrap().local_addr(), address);

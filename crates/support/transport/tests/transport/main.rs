@@ -1,4 +1,4 @@
-//! Tests of this crate over real sockets on loopback.
+//! Integration tests over real loopback sockets.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod certificates;

@@ -1,4 +1,4 @@
-//! Values of the metrics.
+//! Metrics recorded for connections and TLS handshakes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

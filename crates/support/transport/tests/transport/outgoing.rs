@@ -60,7 +60,7 @@ async fn both_ends_have_the_same_parameters_and_exchange_data() {
     assert!(info.bindings.server_end_point.is_some());
     assert_eq!(info.bindings.server_end_point, far_info.bindings.server_end_point);
 
-    // More than any buffer holds.
+    // Larger than any internal buffer.
     let data: Vec<u8> = (0..1_000_000_u32).map(|number| number.to_le_bytes()[1]).collect();
     let exchange = async {
         let write = async {

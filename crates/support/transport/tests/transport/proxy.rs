@@ -1,4 +1,4 @@
-//! PROXY protocol headers from load balancers and from others.
+//! PROXY protocol handling for trusted load balancers and untrusted clients.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ fn balancer_settings() -> ListenerSettings {
     }
 }
 
-/// Sends a header in these pieces, then `<stream>`. Returns the client's address, the balancer's address and the text.
+/// Sends a header in `pieces`, followed by `<stream>`. Returns the reported client socket address, the load balancer's
+/// socket address and the payload, or `None` if the connection was rejected.
 async fn connect_with_header(pieces: &[&[u8]]) -> Option<(SocketAddr, SocketAddr, String)> {
     let (sender, mut accepted) = mpsc::channel(1);
     let (address, _stop) = listen(balancer_settings(), &default_limiter(), move |accepted| {
@@ -28,7 +29,7 @@ async fn connect_with_header(pieces: &[&[u8]]) -> Option<(SocketAddr, SocketAddr
     let mut balancer = TcpStream::connect(address).await.unwrap();
     balancer.set_nodelay(true).unwrap();
     for piece in pieces {
-        // After a refusal in the middle of a malformed header, writing the rest fails.
+        // Writes fail if the listener rejects a malformed header partway through.
         let _ = balancer.write_all(piece).await;
         tokio::task::yield_now().await;
     }
@@ -119,7 +120,7 @@ async fn header_without_address_keeps_the_balancers_own() {
         v2(0x21, 0x00, b"whatever"),
         v2(0x21, 0x31, &[b'/'; 216]),
     ] {
-        let (peer, balancer, text) = connect_with_header(&[&header]).await.expect("it is accepted");
+        let (peer, balancer, text) = connect_with_header(&[&header]).await.expect("the header should be accepted");
         assert_eq!((peer, text.as_str()), (balancer, "<stream>"), "{header:?}");
     }
 }
@@ -222,5 +223,5 @@ async fn limit_per_address_counts_clients_not_their_balancer() {
     open.clear();
     eventually(|| limiter.open() == 0).await;
     assert_eq!(limiter.open_from("192.0.2.7".parse().unwrap()), 0);
-    assert_eq!(Arc::strong_count(&limiter), 2, "the listener and this test");
+    assert_eq!(Arc::strong_count(&limiter), 2, "only the listener and this test hold the limiter");
 }

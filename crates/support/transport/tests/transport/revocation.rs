@@ -1,4 +1,4 @@
-//! Certificates that their authority has revoked.
+//! Revocation checking with CRLs.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use transport::{Certificates, ClientCertificate, RevocationLists, TlsServer, Tls
 
 use super::support::{Authority, authority, client_with_certificate};
 
-/// Connects with a certificate for `example.org` that has this serial number; returns the server's view of it.
+/// Presents a certificate for `example.org` with the given serial number, and returns the server's verification result.
 async fn checked(
     server: &TlsServer,
     authority: &Authority,

@@ -1,4 +1,4 @@
-//! Certificates, servers and clients for the tests.
+//! Test fixtures: certificates, servers and clients.
 
 #[path = "../../../../dev/testkit/src/insecure_tls/verifier.rs"]
 mod verifier;
@@ -27,13 +27,13 @@ use transport::{
 
 use verifier::AcceptAnyCertificate;
 
-/// Timeout for each step of a test. Much longer than any step takes.
+/// A generous timeout for each test step.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, work)
         .await
-        .expect("it happens within 20 seconds")
+        .expect("timed out after 20 seconds")
 }
 
 pub(crate) async fn eventually(mut condition: impl FnMut() -> bool) {
@@ -45,7 +45,7 @@ pub(crate) async fn eventually(mut condition: impl FnMut() -> bool) {
     .await;
 }
 
-/// A certificate authority and the folder for its certificates.
+/// A CA with a temporary directory for the certificates it issues.
 pub(crate) struct Authority {
     pub(crate) folder: TempDir,
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -76,7 +76,7 @@ impl Authority {
         TrustAnchors::read(&[file], false).unwrap()
     }
 
-    /// Issues a certificate for these names as `<stem>.crt` and `<stem>.key`.
+    /// Issues a certificate for `names` and writes it to `<stem>.crt` and `<stem>.key`.
     pub(crate) fn issue(&self, stem: &str, names: &[&str]) -> CertificateFiles {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         self.issue_with(
@@ -97,7 +97,7 @@ impl Authority {
         files
     }
 
-    /// Revokes the certificates with these serial numbers, in a list that is issued on the first day of `year`.
+    /// Returns a CRL that revokes `serials`, dated January 1 of `year`.
     pub(crate) fn revoke(&self, serials: &[u64], year: i32) -> CertificateRevocationList {
         let issued_at = date_time_ymd(year, 1, 1);
         let revoked = |serial: &u64| RevokedCertParams {
@@ -122,7 +122,7 @@ impl Authority {
     }
 }
 
-/// A server for `localhost` with default settings.
+/// Creates a server for `localhost` with default settings.
 pub(crate) fn server() -> TlsServer {
     server_with(&TlsSettings::default())
 }
@@ -149,7 +149,7 @@ pub(crate) fn listen(
     (address, stop.drop_guard())
 }
 
-/// Client's and server's end of a TCP connection.
+/// Returns the client and server ends of a new TCP connection.
 pub(crate) async fn socket_pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -157,14 +157,14 @@ pub(crate) async fn socket_pair() -> (TcpStream, TcpStream) {
     (client, server)
 }
 
-/// TLS client of a test.
+/// A tokio-rustls client and the server name it requests.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) config: ClientConfig,
     pub(crate) name: &'static str,
 }
 
-/// A client that accepts every certificate, so that the test can inspect it.
+/// Creates a client that accepts any certificate, leaving tests to inspect it.
 pub(crate) fn client() -> Client {
     client_with_versions(rustls::DEFAULT_VERSIONS)
 }
@@ -221,7 +221,7 @@ impl Client {
             .await
     }
 
-    /// Connects to `server` over a new socket; returns the results of both ends.
+    /// Connects to `server` over a new socket and returns the handshake results from both ends.
     pub(crate) async fn try_connect_to(
         &self,
         server: &TlsServer,

@@ -17,10 +17,10 @@ fn request(budget: &Budget<char>, key: char, amount: usize) -> Request {
     async move { budget.take(key, amount).await }.boxed()
 }
 
-/// Begins a request that has to wait.
+/// Starts a request and asserts that it blocks.
 fn waiting(budget: &Budget<char>, key: char, amount: usize) -> Request {
     let mut request = request(budget, key, amount);
-    assert!(poll(&mut request).is_none(), "{key} does not wait");
+    assert!(poll(&mut request).is_none(), "request for {key} should block");
     request
 }
 
@@ -56,7 +56,7 @@ fn a_key_that_waits_for_its_share_delays_no_other() {
     let mut second = waiting(&budget, 'a', 1);
     let _other = budget.try_take('b', 1).unwrap();
     drop(own);
-    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share, "it is not overtaken");
+    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share, "the queued request must be served first");
     assert!(poll(&mut second).is_some());
 }
 
@@ -118,7 +118,7 @@ async fn no_release_is_missed() {
 }
 
 proptest! {
-    /// Each step begins a request, cancels one, or drops a permit.
+    /// Each step starts a request, cancels one or drops a permit.
     #[test]
     fn bounds_hold_and_cancelled_requests_leave_nothing(
         steps in proptest::collection::vec((0..4, proptest::char::range('a', 'c'), 0_usize..8), 0..60),
