@@ -1,4 +1,4 @@
-//! Time to parse a JID: `cargo run --release -p protocol --example jid_cost`.
+//! Benchmarks JID parsing: `cargo run --release -p protocol --example jid_cost`.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -23,7 +23,7 @@ fn main() {
     }
 }
 
-/// Nanoseconds per JID in the fastest of many batches; slower ones were disturbed.
+/// Returns the nanoseconds per parse in the fastest batch, which is the one least affected by system noise.
 fn fastest(text: &str) -> u128 {
     let batch = || {
         let start = Instant::now();

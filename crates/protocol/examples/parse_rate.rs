@@ -1,7 +1,7 @@
-//! Time to parse and write the most frequent stanzas of a chat server.
+//! Benchmarks parsing and serialization of the most common stanzas.
 //!
-//! `cargo run --release -p protocol --example parse_rate`. For comparison it prints the time of quick-xml alone, which
-//! checks nothing. The numbers depend on the machine, their ratios less so.
+//! Run with `cargo run --release -p protocol --example parse_rate`. Plain quick-xml, which does no validation, serves
+//! as a baseline. Absolute timings vary between machines more than their ratios do.
 
 use std::{hint::black_box, time::Instant};
 
@@ -48,18 +48,18 @@ fn main() {
 fn parsing(xml: &str) {
     let many = xml.repeat(16);
     let mut tokenizer = open();
-    report("  bytes to frame, sixteen in a read", 16, || {
+    report("  bytes to frame, 16 per read", 16, || {
         let mut input = black_box(many.as_bytes());
         while let Ok(Some(frame)) = tokenizer.next(&mut input) {
             black_box(&frame);
         }
     });
-    report("  bytes to frame, one in a read", 1, || {
+    report("  bytes to frame, 1 per read", 1, || {
         let mut input = black_box(xml.as_bytes());
         black_box(tokenizer.next(&mut input)).ok();
     });
     let (front, back) = xml.split_at(xml.len() / 2);
-    report("  bytes to frame, in two reads", 1, || {
+    report("  bytes to frame, split over 2 reads", 1, || {
         for mut part in [black_box(front.as_bytes()), back.as_bytes()] {
             black_box(tokenizer.next(&mut part)).ok();
         }
@@ -103,7 +103,7 @@ fn stanza(xml: &str) -> Option<Stanza> {
     }
 }
 
-/// Prints the best of many short runs; slower ones were disturbed by other processes.
+/// Prints the time per item in the fastest of many short runs, to filter out noise from other processes.
 fn report(name: &str, items: u32, mut work: impl FnMut()) {
     let rounds = (ROUNDS / items).max(1);
     let best = (0..RUNS)

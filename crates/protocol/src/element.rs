@@ -1,18 +1,18 @@
-//! A small XML tree, for payloads that are inspected. Stanzas that are only forwarded are never parsed into one.
+//! A minimal XML tree for inspecting and building payloads. Stanzas that are only routed are never parsed into a tree.
 
 use compact_str::CompactString;
 
 use crate::stream::writer;
 
-/// An element with resolved namespace, attributes and content. The content namespace of every stream is stored as
+/// An XML element with all namespace prefixes resolved. The stream's content namespace is always normalized to
 /// `jabber:client` (see [`crate::Child`]).
 ///
-/// Attributes without a prefix are stored under their name, `xml:lang` as `xml:lang`, others as `{namespace}name`.
+/// Unprefixed attributes and `xml:lang` are keyed by name; other namespaced attributes are keyed as `{namespace}name`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Element {
     /// Local name.
     pub name: CompactString,
-    /// Namespace, unescaped; empty for none.
+    /// Namespace URI, unescaped. Empty if the element has no namespace.
     pub ns: CompactString,
     /// Attributes in document order.
     pub attributes: Vec<(CompactString, CompactString)>,
@@ -48,7 +48,7 @@ impl Element {
         self
     }
 
-    /// Sets an attribute if there is a value.
+    /// Sets an attribute if `value` is `Some`.
     #[must_use]
     pub fn maybe_attr(self, name: &str, value: Option<impl AsRef<str>>) -> Self {
         match value {
@@ -57,28 +57,28 @@ impl Element {
         }
     }
 
-    /// Adds a child.
+    /// Appends a child element.
     #[must_use]
     pub fn child(mut self, child: Self) -> Self {
         self.nodes.push(Node::Element(child));
         self
     }
 
-    /// Adds several children.
+    /// Appends each of `children` in order.
     #[must_use]
     pub fn children_from(mut self, children: impl IntoIterator<Item = Self>) -> Self {
         self.nodes.extend(children.into_iter().map(Node::Element));
         self
     }
 
-    /// Adds text at the end.
+    /// Appends a text node.
     #[must_use]
     pub fn text(mut self, text: impl AsRef<str>) -> Self {
         self.nodes.push(Node::Text(text.as_ref().into()));
         self
     }
 
-    /// Sets an attribute, replacing an earlier value.
+    /// Sets an attribute in place, replacing any existing value.
     pub fn set_attr(&mut self, name: &str, value: &str) {
         match self.attributes.iter_mut().find(|(key, _)| key == name) {
             Some((_, old)) => *old = value.into(),
@@ -86,13 +86,13 @@ impl Element {
         }
     }
 
-    /// Whether the element has this name and namespace.
+    /// Returns whether the element has the given name and namespace.
     #[must_use]
     pub fn is(&self, name: &str, ns: &str) -> bool {
         self.name == name && self.ns == ns
     }
 
-    /// Value of an attribute.
+    /// Returns the value of the attribute `name`, if present.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.attributes
@@ -101,7 +101,7 @@ impl Element {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Child elements in document order.
+    /// Iterates over the child elements in document order.
     pub fn elements(&self) -> impl Iterator<Item = &Self> {
         self.nodes.iter().filter_map(|node| match node {
             Node::Element(element) => Some(element),
@@ -109,13 +109,13 @@ impl Element {
         })
     }
 
-    /// First child element with this name and namespace.
+    /// Returns the first child element with the given name and namespace.
     #[must_use]
     pub fn find(&self, name: &str, ns: &str) -> Option<&Self> {
         self.elements().find(|element| element.is(name, ns))
     }
 
-    /// Text of the element itself, without that of its children.
+    /// Concatenates the element's direct text nodes, ignoring text inside child elements.
     #[must_use]
     pub fn own_text(&self) -> String {
         self.nodes
@@ -127,16 +127,16 @@ impl Element {
             .collect()
     }
 
-    /// Appends canonical XML of the element, for a parent with the namespace `parent_ns`.
+    /// Appends the element to `out` as canonical XML, assuming that its parent's namespace is `parent_ns`.
     pub fn write(&self, out: &mut Vec<u8>, parent_ns: &str) {
         writer::element(out, self, parent_ns);
     }
 
-    /// Canonical XML of the element alone, always with its namespace.
+    /// Serializes the element as standalone canonical XML, which always declares its namespace.
     #[must_use]
     pub fn to_xml(&self) -> String {
         let mut out = Vec::with_capacity(128);
         writer::document(&mut out, self);
-        String::from_utf8(out).expect("the writer copies whole strings and ASCII")
+        String::from_utf8(out).expect("writer only emits valid UTF-8")
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::{Child, Element, Stanza, ns};
 
-/// Type of a stanza error: what its recipient may do (RFC 6120 §8.3.2).
+/// The type of a stanza error, which tells the recipient how to recover (RFC 6120 §8.3.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorType {
     /// Retry after providing credentials.
@@ -22,7 +22,7 @@ pub enum ErrorType {
 impl ErrorType {
     const ALL: &[Self] = &[Self::Auth, Self::Cancel, Self::Continue, Self::Modify, Self::Wait];
 
-    /// Value of the `type` attribute.
+    /// Returns the value of the `type` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -43,10 +43,10 @@ macro_rules! conditions {
         pub enum $name { $($variant,)+ }
 
         impl $name {
-            /// Every condition, in the order of the RFC.
+            /// All conditions, in RFC order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// Name of the element.
+            /// Returns the condition's element name.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)+ }
@@ -56,7 +56,7 @@ macro_rules! conditions {
     };
     (@default $name:ident { $($variant:ident => $default:ident,)+ }) => {
         impl $name {
-            /// Error type that the RFC recommends for the condition.
+            /// Returns the error type that the RFC recommends for this condition.
             #[must_use]
             pub fn default_type(self) -> ErrorType {
                 match self { $(Self::$variant => ErrorType::$default,)+ }
@@ -67,7 +67,7 @@ macro_rules! conditions {
 }
 
 conditions! {
-    /// Defined conditions of stanza errors (RFC 6120 §8.3.3).
+    /// A defined stanza error condition (RFC 6120 §8.3.3).
     Condition {
         BadRequest "bad-request" => Modify,
         Conflict "conflict" => Cancel,
@@ -95,7 +95,7 @@ conditions! {
 }
 
 conditions! {
-    /// Defined conditions of stream errors (RFC 6120 §4.9.3).
+    /// A defined stream error condition (RFC 6120 §4.9.3).
     StreamCondition {
         BadFormat "bad-format",
         BadNamespacePrefix "bad-namespace-prefix",
@@ -125,14 +125,14 @@ conditions! {
     }
 }
 
-/// Error reply to one stanza; the stream continues (RFC 6120 §8.3).
+/// An error in response to a single stanza. The stream stays open (RFC 6120 §8.3).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StanzaError {
-    /// Type of the error.
+    /// Whether and how the sender may retry.
     pub kind: ErrorType,
     /// Defined condition.
     pub condition: Condition,
-    /// Explanation for a person, in English.
+    /// Human-readable description, in English.
     pub text: Option<Cow<'static, str>>,
     /// Application-specific condition, such as XEP-0191's `<blocked/>`.
     pub application: Option<Box<Element>>,
@@ -150,7 +150,7 @@ impl StanzaError {
         }
     }
 
-    /// Creates an error with a text for a person.
+    /// Creates an error with the recommended type and a human-readable description.
     #[must_use]
     pub fn with_text(condition: Condition, text: impl Into<Cow<'static, str>>) -> Self {
         Self {
@@ -159,7 +159,7 @@ impl StanzaError {
         }
     }
 
-    /// Changes the error type.
+    /// Overrides the error type.
     #[must_use]
     pub fn of_type(self, kind: ErrorType) -> Self {
         Self { kind, ..self }
@@ -174,8 +174,9 @@ impl StanzaError {
         }
     }
 
-    /// The error in a stanza of type `error`; `None` for other stanzas. An unknown or missing condition is
-    /// `undefined-condition`.
+    /// Extracts the error from a stanza, or returns `None` if the stanza's type is not `error`.
+    ///
+    /// An unknown or missing condition maps to `undefined-condition`.
     #[must_use]
     pub fn of(stanza: &Stanza) -> Option<Self> {
         if !stanza.kind.is_error() {
@@ -185,7 +186,7 @@ impl StanzaError {
         Some(error.map_or_else(|| Condition::UndefinedCondition.into(), |error| Self::parse(&error)))
     }
 
-    /// The error in an `<error/>` element. An unknown or missing condition is `undefined-condition`.
+    /// Parses an `<error/>` element. An unknown or missing condition maps to `undefined-condition`.
     #[must_use]
     pub fn parse(error: &Element) -> Self {
         let mut defined = error.elements().filter(|child| child.ns == ns::STANZA_ERRORS);
@@ -203,7 +204,7 @@ impl StanzaError {
         }
     }
 
-    /// The `<error/>` child of a stanza.
+    /// Builds the `<error/>` child of an error stanza.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let mut error = Element::new("error", ns::CLIENT)
@@ -229,19 +230,19 @@ impl From<Condition> for StanzaError {
     }
 }
 
-/// Error that ends the stream (RFC 6120 §4.9).
+/// An unrecoverable error that closes the stream (RFC 6120 §4.9).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamError {
     /// Defined condition.
     pub condition: StreamCondition,
-    /// Explanation for a person, in English.
+    /// Human-readable description, in English.
     pub text: Option<Cow<'static, str>>,
     /// Application-specific condition, such as XEP-0198's `<handled-count-too-high/>`.
     pub application: Option<Box<Element>>,
 }
 
 impl StreamError {
-    /// Creates an error without a text.
+    /// Creates an error with no description.
     #[must_use]
     pub fn new(condition: StreamCondition) -> Self {
         Self {
@@ -251,7 +252,7 @@ impl StreamError {
         }
     }
 
-    /// Creates an error with a text for a person.
+    /// Creates an error with a human-readable description.
     #[must_use]
     pub fn with_text(condition: StreamCondition, text: impl Into<Cow<'static, str>>) -> Self {
         Self {
@@ -269,7 +270,7 @@ impl StreamError {
         }
     }
 
-    /// The error in a `<stream:error/>` element. An unknown or missing condition is `undefined-condition`.
+    /// Parses a `<stream:error/>` element. An unknown or missing condition maps to `undefined-condition`.
     #[must_use]
     pub fn parse(error: &Element) -> Self {
         let mut defined = error.elements().filter(|child| child.ns == ns::STREAM_ERRORS);
@@ -282,7 +283,7 @@ impl StreamError {
         }
     }
 
-    /// The `<stream:error/>` element.
+    /// Builds the `<stream:error/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let mut error =

@@ -1,13 +1,12 @@
 //! JIDs (RFC 7622): `localpart@domainpart/resourcepart`.
 //!
-//! | part | normalised by |
-//! |---|---|
-//! | localpart | nodeprep, as by other servers: it equates more spellings than RFC 8265 §3.3, and accepts symbols |
-//! | domainpart | IDNA (RFC 7622 §3.2) |
-//! | resourcepart | `OpaqueString` (RFC 7622 §3.4) |
+//! - The localpart is normalized with nodeprep, as on other servers. Nodeprep treats more spellings as equivalent than
+//!   RFC 8265 §3.3 does, and allows symbols.
+//! - The domainpart is normalized with IDNA (RFC 7622 §3.2).
+//! - The resourcepart is normalized with `OpaqueString` (RFC 7622 §3.4).
 //!
-//! With the localparts of RFC 8265, a message to one account could reach another one: servers with nodeprep change
-//! `straße` to `strasse` on the way.
+//! Using RFC 8265 for localparts could misroute messages to a different account, because servers that use nodeprep
+//! rewrite `straße` to `strasse` in transit.
 
 pub mod escaping;
 mod opaque_string;
@@ -24,35 +23,35 @@ use std::{
 
 use i18n::{Text, Translatable, text};
 
-/// Longest part of a JID, in bytes (RFC 7622 §3.1).
+/// Maximum length of each JID part, in bytes (RFC 7622 §3.1).
 pub const PART_MAX_BYTES: usize = 1023;
 
-/// A normalised JID. Clones share the text; equality compares the normalised texts.
+/// A normalized JID. Clones share one allocation, and comparisons use the normalized string.
 #[derive(Clone)]
 pub struct Jid {
     text: Arc<str>,
-    /// Start of the domain: 0, or the position after `@`.
+    /// Byte offset of the domain: just past the `@`, or 0 if there is no localpart.
     domain_start: u16,
-    /// End of the domain: the position of `/`, or the end of the text.
+    /// Byte offset of the `/`, or the length of `text` for a bare JID.
     domain_end: u16,
 }
 
-/// Reason why a text is not a JID.
+/// An error from parsing or constructing a JID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JidError {
-    /// `@example.org`.
+    /// The localpart is empty, as in `@example.org`.
     EmptyLocalpart,
-    /// `juliet@`.
+    /// The domainpart is empty, as in `juliet@`.
     EmptyDomain,
-    /// `juliet@example.org/`.
+    /// The resourcepart is empty, as in `juliet@example.org/`.
     EmptyResource,
-    /// A part of more than 1,023 bytes.
+    /// A part exceeds 1,023 bytes.
     TooLong,
-    /// A character that RFC 7622 §3.3 forbids there.
+    /// The localpart contains a forbidden character (RFC 7622 §3.3).
     Localpart,
-    /// Neither a valid host name (IDNA) nor an IP address.
+    /// The domainpart is neither a valid hostname (IDNA) nor an IP address.
     Domain,
-    /// A character that RFC 7622 §3.4 forbids there.
+    /// The resourcepart contains a forbidden character (RFC 7622 §3.4).
     Resource,
 }
 
@@ -63,9 +62,9 @@ impl Translatable for JidError {
             Self::EmptyDomain => text!("the domain is empty"),
             Self::EmptyResource => text!("the resource after the / is empty"),
             Self::TooLong => text!("a part is longer than 1023 bytes"),
-            Self::Localpart => text!("the part before the @ has a character that is not allowed"),
-            Self::Domain => text!("the domain is not a valid host name"),
-            Self::Resource => text!("the resource has a character that is not allowed"),
+            Self::Localpart => text!("the part before the @ contains an invalid character"),
+            Self::Domain => text!("the domain is not a valid hostname"),
+            Self::Resource => text!("the resource contains an invalid character"),
         }
     }
 }
@@ -73,10 +72,10 @@ impl Translatable for JidError {
 i18n::impl_display!(JidError);
 
 impl Jid {
-    /// Creates a JID from parts and normalises each.
+    /// Creates a JID from its parts, normalizing each one.
     ///
     /// # Errors
-    /// If a part is empty, too long or contains forbidden characters.
+    /// Fails if a part is empty, is too long or contains forbidden characters.
     pub fn from_parts(local: Option<&str>, domain: &str, resource: Option<&str>) -> Result<Self, JidError> {
         let parts = Parts::prepare(local, domain, resource)?;
         Ok(Self::assemble(
@@ -86,6 +85,7 @@ impl Jid {
         ))
     }
 
+    /// Joins parts that are already normalized.
     fn assemble(local: Option<&str>, domain: &str, resource: Option<&str>) -> Self {
         let local_len = local.map_or(0, |local| local.len() + 1);
         let mut text =
@@ -106,49 +106,49 @@ impl Jid {
         }
     }
 
-    /// The whole JID.
+    /// Returns the normalized JID as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Localpart, normalised.
+    /// Returns the normalized localpart, if any.
     #[must_use]
     pub fn local(&self) -> Option<&str> {
         (self.domain_start > 0).then(|| &self.text[..usize::from(self.domain_start) - 1])
     }
 
-    /// Domainpart, normalised.
+    /// Returns the normalized domainpart.
     #[must_use]
     pub fn domain(&self) -> &str {
         &self.text[usize::from(self.domain_start)..usize::from(self.domain_end)]
     }
 
-    /// The [`registrable_domain`] of the domainpart.
+    /// Returns the [`registrable_domain`] of the domainpart.
     #[must_use]
     pub fn registrable_domain(&self) -> &str {
         registrable_domain(self.domain())
     }
 
-    /// Resourcepart, normalised.
+    /// Returns the normalized resourcepart, or `None` for a bare JID.
     #[must_use]
     pub fn resource(&self) -> Option<&str> {
         self.text.get(usize::from(self.domain_end) + 1..)
     }
 
-    /// The JID's text without its resource.
+    /// Returns the bare JID as a string, without allocating.
     #[must_use]
     pub fn bare_str(&self) -> &str {
         &self.text[..usize::from(self.domain_end)]
     }
 
-    /// Whether the JID has no resource.
+    /// Returns whether the JID has no resource.
     #[must_use]
     pub fn is_bare(&self) -> bool {
         usize::from(self.domain_end) == self.text.len()
     }
 
-    /// The JID without its resource.
+    /// Returns a copy of the JID without its resource.
     #[must_use]
     pub fn to_bare(&self) -> Self {
         if self.is_bare() {
@@ -160,16 +160,16 @@ impl Jid {
         }
     }
 
-    /// The JID with this resource instead of the present one.
+    /// Returns a copy of the JID with its resource set to `resource`.
     ///
     /// # Errors
-    /// If the resource is empty, too long or contains forbidden characters.
+    /// Fails if the resource is empty, is too long or contains forbidden characters.
     pub fn with_resource(&self, resource: &str) -> Result<Self, JidError> {
         let resource = prepare::resource(resource)?;
         Ok(Self::assemble(self.local(), self.domain(), Some(&resource)))
     }
 
-    /// The JID's domain as a JID.
+    /// Returns a JID consisting of just the domainpart.
     #[must_use]
     pub fn to_domain(&self) -> Self {
         Self::assemble(None, self.domain(), None)
@@ -177,14 +177,13 @@ impl Jid {
 }
 
 fn to_u16(len: usize) -> u16 {
-    u16::try_from(len).expect("three parts of 1023 bytes fit")
+    u16::try_from(len).expect("three 1023-byte parts fit in a u16")
 }
 
 impl FromStr for Jid {
     type Err = JidError;
 
-    /// Splits as in RFC 7622 §3.2: the resource begins after the first `/`, the part before it is split at the first
-    /// `@`.
+    /// Parses a JID per RFC 7622 §3.2: splits off the resource at the first `/`, then the localpart at the first `@`.
     fn from_str(text: &str) -> Result<Self, JidError> {
         let (bare, resource) = match text.split_once('/') {
             Some((bare, resource)) => (bare, Some(resource)),
@@ -211,7 +210,7 @@ impl FromStr for Jid {
     }
 }
 
-/// The three parts of a JID, normalised.
+/// The normalized parts of a JID.
 struct Parts<'a> {
     local: Option<Cow<'a, str>>,
     domain: Cow<'a, str>,
@@ -227,7 +226,7 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// Whether normalisation has changed nothing, so that `text` can be used as it is.
+    /// Returns whether `text` was already normalized and can be used as is.
     fn are_unchanged(&self, text: &str) -> bool {
         let is_unchanged = |part: &Option<Cow<'_, str>>| !matches!(part, Some(Cow::Owned(_)));
         is_unchanged(&self.local)
@@ -292,9 +291,10 @@ impl fmt::Debug for Jid {
     }
 }
 
-/// The part of a normalised domain that somebody had to register, by the Public Suffix List: `example.co.uk` for
-/// `chat.example.co.uk`. Its owner can invent any number of subdomains. An IP address, and a name that is a public
-/// suffix itself, are returned whole.
+/// Returns the registrable part of a normalized domain according to the Public Suffix List, such as `example.co.uk` for
+/// `chat.example.co.uk`. Whoever owns that domain can create any number of subdomains.
+///
+/// IP addresses and public suffixes are returned unchanged.
 #[must_use]
 pub fn registrable_domain(domain: &str) -> &str {
     if domain.starts_with('[') || domain.parse::<std::net::Ipv4Addr>().is_ok() {

@@ -1,7 +1,7 @@
-//! XMPP as data: JIDs, stanzas, errors, XML tokens, stream headers, SASL exchanges, and one file of payload types per
-//! XEP in [`xep`].
+//! XMPP data types and parsers: JIDs, stanzas, errors, XML tokens, stream headers, SASL exchanges and, in [`xep`], a
+//! module of payload types for each XEP.
 //!
-//! Pure functions: no tokio, no files, no sockets, no clock. They are fuzzed. Start at [`Stanza`], then
+//! This crate is sans-I/O (no tokio, files, sockets or clock) and is fuzz-tested. Start with [`Stanza`], then read
 //! [`stream::Tokenizer`], which turns bytes into stanzas.
 
 pub mod element;
@@ -20,5 +20,5 @@ pub use stanza::{Child, Children, IqType, Kind, MessageType, PresenceType, Stanz
 
 use xep::Xep;
 
-/// XEPs that many parts of the server use.
+/// XEPs used throughout the server rather than by a single feature.
 pub const XEPS: &[Xep] = &[Xep(4, "2.13.2"), Xep(82, "1.1.1")];

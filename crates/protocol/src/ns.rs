@@ -1,19 +1,19 @@
 //! XML namespaces, named after their specifications.
 
-/// Content namespace of client streams (RFC 6120 §4.8.2). Also used in memory for the content namespace of every other
-/// stream.
+/// Content namespace for client streams (RFC 6120 §4.8.2). In memory, all other content namespaces are normalized to
+/// this one.
 pub const CLIENT: &str = "jabber:client";
-/// Content namespace of server-to-server streams (RFC 6120 §4.8.2).
+/// Content namespace for server-to-server streams (RFC 6120 §4.8.2).
 pub const SERVER: &str = "jabber:server";
-/// Content namespace of streams of external components (XEP-0114).
+/// Content namespace for external component streams (XEP-0114).
 pub const COMPONENT: &str = "jabber:component:accept";
 /// Stream elements such as `<stream:stream>` (RFC 6120 §4.8.1).
 pub const STREAM: &str = "http://etherx.jabber.org/streams";
-/// Opening and closing of streams over WebSocket (RFC 7395 §3.4).
+/// WebSocket stream framing (RFC 7395 §3.4).
 pub const FRAMING: &str = "urn:ietf:params:xml:ns:xmpp-framing";
-/// Conditions of stream errors (RFC 6120 §4.9.2).
+/// Stream error conditions (RFC 6120 §4.9.2).
 pub const STREAM_ERRORS: &str = "urn:ietf:params:xml:ns:xmpp-streams";
-/// Conditions of stanza errors (RFC 6120 §8.3.2).
+/// Stanza error conditions (RFC 6120 §8.3.2).
 pub const STANZA_ERRORS: &str = "urn:ietf:params:xml:ns:xmpp-stanzas";
 /// STARTTLS (RFC 6120 §5).
 pub const TLS: &str = "urn:ietf:params:xml:ns:xmpp-tls";
@@ -25,67 +25,67 @@ pub const BIND: &str = "urn:ietf:params:xml:ns:xmpp-bind";
 pub const SESSION: &str = "urn:ietf:params:xml:ns:xmpp-session";
 /// Rosters (RFC 6121 §2).
 pub const ROSTER: &str = "jabber:iq:roster";
-/// Stream feature of roster versioning (RFC 6121 §2.6).
+/// Stream feature for roster versioning (RFC 6121 §2.6).
 pub const ROSTER_VERSIONING: &str = "urn:xmpp:features:rosterver";
-/// Stream feature of pre-approved subscriptions (RFC 6121 §3.4).
+/// Stream feature for subscription pre-approval (RFC 6121 §3.4).
 pub const PRE_APPROVAL: &str = "urn:xmpp:features:pre-approval";
 /// XEP-0012: Last Activity.
 pub const LAST_ACTIVITY: &str = "jabber:iq:last";
-/// XEP-0013: Flexible Offline Message Retrieval; also the disco node of the messages.
+/// XEP-0013: Flexible Offline Message Retrieval. Also the disco node that lists offline messages.
 pub const OFFLINE: &str = "http://jabber.org/protocol/offline";
 /// XEP-0016: Privacy Lists.
 pub const PRIVACY_LISTS: &str = "jabber:iq:privacy";
-/// XEP-0030: Service Discovery, information.
+/// XEP-0030: Service Discovery, info queries.
 pub const DISCO_INFO: &str = "http://jabber.org/protocol/disco#info";
-/// XEP-0030: Service Discovery, items.
+/// XEP-0030: Service Discovery, items queries.
 pub const DISCO_ITEMS: &str = "http://jabber.org/protocol/disco#items";
 /// XEP-0004: Data Forms.
 pub const DATA_FORMS: &str = "jabber:x:data";
 /// XEP-0033: Extended Stanza Addressing.
 pub const ADDRESSES: &str = "http://jabber.org/protocol/address";
-/// XEP-0045: Multi-User Chat, requests to join.
+/// XEP-0045: Multi-User Chat, join requests.
 pub const MUC: &str = "http://jabber.org/protocol/muc";
-/// XEP-0045: data for occupants of a room, and invitations.
+/// XEP-0045: occupant information and invitations.
 pub const MUC_USER: &str = "http://jabber.org/protocol/muc#user";
-/// XEP-0045: requests of a room's moderators and administrators.
+/// XEP-0045: moderator and admin requests.
 pub const MUC_ADMIN: &str = "http://jabber.org/protocol/muc#admin";
-/// XEP-0045: requests of a room's owners.
+/// XEP-0045: room owner requests.
 pub const MUC_OWNER: &str = "http://jabber.org/protocol/muc#owner";
 /// XEP-0049: Private XML Storage.
 pub const PRIVATE: &str = "jabber:iq:private";
 /// XEP-0054: vcard-temp.
 pub const VCARD: &str = "vcard-temp";
-/// XEP-0048: Bookmarks; also the node that holds them.
+/// XEP-0048: Bookmarks. Also the PEP node name.
 pub const OLD_BOOKMARKS: &str = "storage:bookmarks";
 /// XEP-0059: Result Set Management.
 pub const RSM: &str = "http://jabber.org/protocol/rsm";
 /// XEP-0060: Publish-Subscribe.
 pub const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
-/// XEP-0060: requests of a node's owner.
+/// XEP-0060: PubSub node owner requests.
 pub const PUBSUB_OWNER: &str = "http://jabber.org/protocol/pubsub#owner";
 /// XEP-0060: notifications.
 pub const PUBSUB_EVENT: &str = "http://jabber.org/protocol/pubsub#event";
 /// XEP-0060: application-specific errors.
 pub const PUBSUB_ERRORS: &str = "http://jabber.org/protocol/pubsub#errors";
-/// XEP-0050: Ad-Hoc Commands; also the disco node that lists them.
+/// XEP-0050: Ad-Hoc Commands. Also the disco node that lists the commands.
 pub const COMMANDS: &str = "http://jabber.org/protocol/commands";
-/// XEP-0124: BOSH, the `<body/>` element of requests and responses.
+/// XEP-0124: the `<body/>` wrapper around BOSH requests and responses.
 pub const BOSH: &str = "http://jabber.org/protocol/httpbind";
-/// XEP-0133: Service Administration; prefix of its command nodes.
+/// XEP-0133: Service Administration. Also the prefix of its command nodes.
 pub const ADMIN: &str = "http://jabber.org/protocol/admin";
 /// XEP-0055: Jabber Search.
 pub const SEARCH: &str = "jabber:iq:search";
-/// Openfire's query for the names of shared groups. It has no XEP.
+/// Openfire's nonstandard query for shared group names.
 pub const SHARED_GROUPS: &str = "http://www.jivesoftware.org/protocol/sharedgroup";
 /// XEP-0065: SOCKS5 Bytestreams.
 pub const BYTESTREAMS: &str = "http://jabber.org/protocol/bytestreams";
 /// XEP-0077: In-Band Registration.
 pub const REGISTER: &str = "jabber:iq:register";
-/// XEP-0077: stream feature of in-band registration.
+/// XEP-0077: stream feature for in-band registration.
 pub const REGISTER_FEATURE: &str = "http://jabber.org/features/iq-register";
-/// XEP-0084: User Avatar, image data; also the node that holds it.
+/// XEP-0084: User Avatar, image data. Also the PEP node name.
 pub const AVATAR_DATA: &str = "urn:xmpp:avatar:data";
-/// XEP-0084: User Avatar, metadata; also the node that holds it.
+/// XEP-0084: User Avatar, metadata. Also the PEP node name.
 pub const AVATAR_METADATA: &str = "urn:xmpp:avatar:metadata";
 /// XEP-0085: Chat State Notifications.
 pub const CHAT_STATES: &str = "http://jabber.org/protocol/chatstates";
@@ -95,15 +95,15 @@ pub const VERSION: &str = "jabber:iq:version";
 pub const CAPS: &str = "http://jabber.org/protocol/caps";
 /// XEP-0131: Stanza Headers and Internet Metadata.
 pub const HEADERS: &str = "http://jabber.org/protocol/shim";
-/// XEP-0153: vCard-Based Avatars, hash in presence.
+/// XEP-0153: vCard-Based Avatars, the avatar hash in presence.
 pub const VCARD_UPDATE: &str = "vcard-temp:x:update";
-/// XEP-0157: form type of server contact addresses.
+/// XEP-0157: form type for server contact addresses.
 pub const SERVER_INFO: &str = "http://jabber.org/network/serverinfo";
 /// XEP-0184: Message Delivery Receipts.
 pub const RECEIPTS: &str = "urn:xmpp:receipts";
 /// XEP-0191: Blocking Command.
 pub const BLOCKING: &str = "urn:xmpp:blocking";
-/// XEP-0191: application-specific errors of blocking.
+/// XEP-0191: application-specific errors.
 pub const BLOCKING_ERRORS: &str = "urn:xmpp:blocking:errors";
 /// XEP-0198: Stream Management.
 pub const STREAM_MANAGEMENT: &str = "urn:xmpp:sm:3";
@@ -119,25 +119,25 @@ pub const EXTERNAL_SERVICES: &str = "urn:xmpp:extdisco:2";
 pub const EXTERNAL_SERVICES_1: &str = "urn:xmpp:extdisco:1";
 /// XEP-0220: Server Dialback.
 pub const DIALBACK: &str = "jabber:server:dialback";
-/// XEP-0220: stream feature of Server Dialback.
+/// XEP-0220: stream feature for Server Dialback.
 pub const DIALBACK_FEATURE: &str = "urn:xmpp:features:dialback";
 /// XEP-0227: Portable Import/Export Format for XMPP-IM Servers.
 pub const PORTABLE: &str = "urn:xmpp:pie:0";
-/// XEP-0227: message archive of a user.
+/// XEP-0227: a user's message archive.
 pub const PORTABLE_ARCHIVE: &str = "urn:xmpp:pie:0#mam";
-/// XEP-0227: namespace of the first drafts, which Openfire's plugin writes.
+/// XEP-0227: the early draft namespace, used by Openfire's export plugin.
 pub const PORTABLE_DRAFT: &str = "http://www.xmpp.org/extensions/xep-0227.html#ns";
-/// XML Inclusions (XInclude) 1.0, with which XEP-0227 splits a document into files.
+/// XML Inclusions (XInclude) 1.0, which XEP-0227 uses to split a document across files.
 pub const XINCLUDE: &str = "http://www.w3.org/2001/XInclude";
-/// XEP-0206: attributes of BOSH's `<body/>` for XMPP.
+/// XEP-0206: XMPP-specific attributes on the BOSH `<body/>`.
 pub const XBOSH: &str = "urn:xmpp:xbosh";
-/// XEP-0232: form type of software information.
+/// XEP-0232: form type for software information.
 pub const SOFTWARE_INFO: &str = "urn:xmpp:dataforms:softwareinfo";
 /// XEP-0280: Message Carbons.
 pub const CARBONS: &str = "urn:xmpp:carbons:2";
 /// XEP-0249: Direct MUC Invitations.
 pub const CONFERENCE: &str = "jabber:x:conference";
-/// XEP-0292: node that holds the vCard4 of an account.
+/// XEP-0292: the PEP node that holds an account's vCard4.
 pub const VCARD4_NODE: &str = "urn:xmpp:vcard4";
 /// XEP-0292: vCard4 over XMPP (RFC 6351).
 pub const VCARD4: &str = "urn:ietf:params:xml:ns:vcard-4.0";
@@ -147,7 +147,7 @@ pub const FORWARD: &str = "urn:xmpp:forward:0";
 pub const HASHES: &str = "urn:xmpp:hashes:2";
 /// XEP-0313: Message Archive Management.
 pub const MAM: &str = "urn:xmpp:mam:2";
-/// XEP-0313 in all its versions; the rest is a number.
+/// XEP-0313: the namespace without its version number, for matching any version.
 pub const MAM_PREFIX: &str = "urn:xmpp:mam:";
 /// XEP-0333: Displayed Markers.
 pub const MARKERS: &str = "urn:xmpp:chat-markers:0";
@@ -155,7 +155,7 @@ pub const MARKERS: &str = "urn:xmpp:chat-markers:0";
 pub const HINTS: &str = "urn:xmpp:hints";
 /// XEP-0352: Client State Indication.
 pub const CLIENT_STATE: &str = "urn:xmpp:csi:0";
-/// XEP-0353: Jingle Message Initiation, in all its versions; the rest is a number.
+/// XEP-0353: Jingle Message Initiation, without the version number, for matching any version.
 pub const JINGLE_MESSAGE_PREFIX: &str = "urn:xmpp:jingle-message:";
 /// XEP-0357: Push Notifications.
 pub const PUSH: &str = "urn:xmpp:push:0";
@@ -165,8 +165,8 @@ pub const STANZA_IDS: &str = "urn:xmpp:sid:0";
 pub const HTTP_UPLOAD: &str = "urn:xmpp:http:upload:0";
 /// XEP-0356: Privileged Entity.
 pub const PRIVILEGE: &str = "urn:xmpp:privilege:2";
-/// Of this server: `<post nick='…'/>` marks the message of a program that is not in the room. It counts only from a
-/// bare JID of a local host, so no client can use it.
+/// Hearth extension: `<post nick='…'/>` marks a room message from an API client that is not an occupant. It is honored
+/// only from a bare JID on a local host, so XMPP clients cannot use it.
 pub const ROOM_POST: &str = "urn:hearth:post";
 /// XEP-0071: XHTML-IM.
 pub const XHTML_IM: &str = "http://jabber.org/protocol/xhtml-im";
@@ -182,7 +182,7 @@ pub const ENCRYPTION: &str = "urn:xmpp:eme:0";
 pub const BIND2: &str = "urn:xmpp:bind:0";
 /// XEP-0388: Extensible SASL Profile.
 pub const SASL2: &str = "urn:xmpp:sasl:2";
-/// XEP-0401: Ad-hoc Account Invitation Generation; form type of its results.
+/// XEP-0401: Ad-hoc Account Invitation Generation, form type for command results.
 pub const INVITATION: &str = "urn:xmpp:invite#invitation";
 /// XEP-0317: Hats.
 pub const HATS: &str = "urn:xmpp:hats:0";
@@ -196,13 +196,13 @@ pub const MODERATE: &str = "urn:xmpp:message-moderate:1";
 pub const OLD_RETRACT: &str = "urn:xmpp:message-retract:0";
 /// XEP-0425 before version 0.3.
 pub const OLD_MODERATE: &str = "urn:xmpp:message-moderate:0";
-/// XEP-0422: Message Fastening. The old forms of retraction and moderation name their message with it.
+/// XEP-0422: Message Fastening. Legacy retractions and moderations use it to identify the target message.
 pub const FASTEN: &str = "urn:xmpp:fasten:0";
 /// XEP-0428: Fallback Indication.
 pub const FALLBACK: &str = "urn:xmpp:fallback:0";
 /// XEP-0390: Entity Capabilities 2.0.
 pub const CAPS2: &str = "urn:xmpp:caps";
-/// XEP-0402: PEP Native Bookmarks; also the node that holds them.
+/// XEP-0402: PEP Native Bookmarks. Also the PEP node name.
 pub const BOOKMARKS: &str = "urn:xmpp:bookmarks:1";
 /// XEP-0431: Full Text Search in MAM.
 pub const FULL_TEXT: &str = "urn:xmpp:fulltext:0";
@@ -216,7 +216,7 @@ pub const REACTIONS: &str = "urn:xmpp:reactions:0";
 pub const REGISTER_TOKEN: &str = "urn:xmpp:ibr-token:0";
 /// First draft of XEP-0445, whose stream feature some clients look for.
 pub const REGISTER_TOKEN_DRAFT: &str = "urn:xmpp:invite";
-/// XEP-0455: form type of addresses with the status of the server.
+/// XEP-0455: form type for service status URLs.
 pub const OUTAGE_STATUS: &str = "urn:xmpp:sos:0";
 /// XEP-0478: Stream Limits Advertisement.
 pub const STREAM_LIMITS: &str = "urn:xmpp:stream-limits:0";
@@ -226,7 +226,7 @@ pub const SASL_UPGRADE: &str = "urn:xmpp:sasl:upgrade:0";
 pub const FAST: &str = "urn:xmpp:fast:0";
 /// XEP-0494: Client Access Management.
 pub const CLIENT_ACCESS: &str = "urn:xmpp:cam:0";
-/// XEP-0490: Message Displayed Synchronization; also the node that holds the states.
+/// XEP-0490: Message Displayed Synchronization. Also the PEP node name.
 pub const DISPLAYED: &str = "urn:xmpp:mds:displayed:0";
 /// `xml:` attributes such as `xml:lang`.
 pub const XML: &str = "http://www.w3.org/XML/1998/namespace";

@@ -20,10 +20,10 @@ pub use child::Child;
 pub(crate) use kind::Name;
 pub use kind::{IqType, Kind, MessageType, PresenceType};
 
-/// Children of a stanza; four fit without an allocation.
+/// A stanza's children. Up to four are stored inline.
 pub type Children = SmallVec<[Child; 4]>;
 
-/// Size of a usual stanza without children, for [`Stanza::size`].
+/// Typical size of a stanza excluding its children, and the minimum that [`Stanza::size`] reports.
 const HEADER_BYTES: usize = 256;
 
 /// A message, presence or IQ stanza.
@@ -31,20 +31,20 @@ const HEADER_BYTES: usize = 256;
 pub struct Stanza {
     /// Message, presence or IQ, with its type.
     pub kind: Kind,
-    /// Recipient; if absent, the sender's own account.
+    /// The recipient. `None` addresses the sender's own account.
     pub to: Option<Jid>,
-    /// Sender; on client streams set by the server.
+    /// The sender. On client streams, the server stamps this field.
     pub from: Option<Jid>,
-    /// Id chosen by the sender.
+    /// The ID chosen by the sender.
     pub id: Option<CompactString>,
-    /// `xml:lang`.
+    /// The `xml:lang` attribute.
     pub lang: Option<CompactString>,
-    /// Payloads.
+    /// Payload elements in document order.
     pub children: Children,
 }
 
 impl Stanza {
-    /// Creates a stanza without addresses, id or children.
+    /// Creates a stanza with no sender, recipient, ID or children.
     #[must_use]
     pub fn new(kind: Kind) -> Self {
         Self {
@@ -57,19 +57,19 @@ impl Stanza {
         }
     }
 
-    /// Creates a message of this type.
+    /// Creates an empty message of the given type.
     #[must_use]
     pub fn message(kind: MessageType) -> Self {
         Self::new(Kind::Message(kind))
     }
 
-    /// Creates a presence stanza of this type.
+    /// Creates an empty presence stanza of the given type.
     #[must_use]
     pub fn presence(kind: PresenceType) -> Self {
         Self::new(Kind::Presence(kind))
     }
 
-    /// Creates an IQ of this type.
+    /// Creates an empty IQ of the given type.
     #[must_use]
     pub fn iq(kind: IqType) -> Self {
         Self::new(Kind::Iq(kind))
@@ -89,33 +89,33 @@ impl Stanza {
         self
     }
 
-    /// Sets the id.
+    /// Sets the ID.
     #[must_use]
     pub fn id(mut self, id: &str) -> Self {
         self.id = Some(id.into());
         self
     }
 
-    /// Adds a child.
+    /// Serializes and appends a child.
     #[must_use]
     pub fn child(mut self, child: &Element) -> Self {
         self.children.push(Child::from_element(child));
         self
     }
 
-    /// First child with this name and namespace.
+    /// Returns the first child with the given name and namespace.
     #[must_use]
     pub fn find(&self, name: &str, ns: &str) -> Option<&Child> {
         self.children.iter().find(|child| child.is(name, ns))
     }
 
-    /// Whether there is a child with this name and namespace.
+    /// Returns whether any child has the given name and namespace.
     #[must_use]
     pub fn has(&self, name: &str, ns: &str) -> bool {
         self.find(name, ns).is_some()
     }
 
-    /// Result of this IQ request, with sender and recipient exchanged.
+    /// Builds the result for this IQ request, swapping sender and recipient.
     #[must_use]
     pub fn result(&self, payload: Option<&Element>) -> Self {
         let mut reply = self.reply(Kind::Iq(IqType::Result));
@@ -123,9 +123,9 @@ impl Stanza {
         reply
     }
 
-    /// Error reply to this stanza, without its payload. `None` for errors and IQ results, which must not be answered
-    /// with an
-    /// error (RFC 6120 §8.3.1).
+    /// Builds an error reply that omits the original payload.
+    ///
+    /// Returns `None` for errors and IQ results, which must never be bounced (RFC 6120 §8.3.1).
     #[must_use]
     pub fn bounce(&self, error: &StanzaError) -> Option<Self> {
         let kind = match self.kind {
@@ -151,13 +151,13 @@ impl Stanza {
         }
     }
 
-    /// Appends the stanza's XML for a stream whose default namespace is the content namespace.
+    /// Appends the stanza to `out` without an `xmlns`, so that it inherits the stream's content namespace.
     pub fn write(&self, out: &mut Vec<u8>) {
         writer::stanza(out, self, None);
     }
 
-    /// Appends the stanza's XML with the namespace `jabber:client`: for WebSocket frames, forwarding (XEP-0297) and
-    /// storage.
+    /// Appends the stanza to `out` with an explicit `jabber:client` namespace, as needed for WebSocket frames,
+    /// forwarding (XEP-0297) and storage.
     pub fn write_standalone(&self, out: &mut Vec<u8>) {
         writer::stanza(out, self, Some(ns::CLIENT));
     }
@@ -165,7 +165,7 @@ impl Stanza {
     /// Parses the output of [`Stanza::write`] or [`Stanza::write_standalone`], such as a stored stanza.
     ///
     /// # Errors
-    /// If the text is not one well-formed stanza.
+    /// Fails unless `xml` is exactly one well-formed stanza.
     pub fn parse(xml: &[u8]) -> Result<Self, StreamError> {
         match stream::parse_stored(xml, Limits::own())? {
             Frame::Stanza(stanza) => Ok(stanza),
@@ -175,20 +175,21 @@ impl Stanza {
             )),
             _ => Err(StreamError::with_text(
                 StreamCondition::InvalidXml,
-                "this is not a stanza",
+                "element is not a stanza",
             )),
         }
     }
 
-    /// Converts an element to a stanza, for example from `<forwarded/>` (XEP-0297) or a BOSH body.
+    /// Converts an element, such as one from `<forwarded/>` (XEP-0297) or a BOSH body. Returns `None` if it is not a
+    /// stanza.
     ///
     /// # Errors
-    /// If the header is invalid, with the error to send. `None` if the element is not a stanza.
+    /// If the stanza's header is invalid, returns the error to reply with.
     pub fn from_element(element: &Element) -> Option<Result<Self, Malformed>> {
         stream::stanza_from_element(element)
     }
 
-    /// The stanza as an element in `jabber:client`, for example for `<forwarded/>` (XEP-0297).
+    /// Converts the stanza to a `jabber:client` element, for example to wrap it in `<forwarded/>` (XEP-0297).
     #[must_use]
     pub fn to_element(&self) -> Element {
         let mut element = Element::new(self.kind.name(), ns::CLIENT)
@@ -203,7 +204,7 @@ impl Stanza {
         element
     }
 
-    /// Approximate size in bytes, in memory and on the wire. Limits of queues rely on it.
+    /// Estimates the stanza's size in bytes, both in memory and on the wire. Used to enforce queue limits.
     #[must_use]
     pub fn size(&self) -> usize {
         let texts = [
@@ -213,7 +214,7 @@ impl Stanza {
             self.lang.as_deref(),
         ];
         let header = texts.into_iter().flatten().map(str::len).sum::<usize>();
-        // Thousands of tiny children need more memory for the list than for their XML.
+        // With thousands of tiny children, the list itself takes more memory than their XML.
         let list = if self.children.spilled() {
             self.children.len() * size_of::<Child>()
         } else {
@@ -223,11 +224,11 @@ impl Stanza {
         header.max(HEADER_BYTES) + list + children
     }
 
-    /// XML of the stanza as on a stream, for logs and tests.
+    /// Serializes the stanza as it would appear on a stream, for logs and tests.
     #[must_use]
     pub fn to_xml(&self) -> String {
         let mut out = Vec::with_capacity(256);
         self.write(&mut out);
-        String::from_utf8(out).expect("the writer copies whole strings and ASCII")
+        String::from_utf8(out).expect("writer only emits valid UTF-8")
     }
 }

@@ -1,8 +1,8 @@
-//! XEP-0106: JID Escaping. Turns names of other systems, such as `o'brien`, into localparts, and back.
+//! XEP-0106: JID Escaping. Converts between localparts and usernames from other systems, such as `o'brien`.
 
 use super::Jid;
 
-/// Characters with their escape sequences (§3.2).
+/// The escapable characters and their escape sequences (§3.2).
 const SEQUENCES: [(char, &str); 10] = [
     (' ', r"\20"),
     ('"', r"\22"),
@@ -16,12 +16,12 @@ const SEQUENCES: [(char, &str); 10] = [
     ('\\', r"\5c"),
 ];
 
-/// Escapes a name. The result still needs the preparation of a localpart.
+/// Escapes a username. The result must still be normalized before it is used as a localpart.
 #[must_use]
 pub fn escape(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
     for (position, character) in name.char_indices() {
-        // §3.2: a backslash is escaped only where it would begin a sequence.
+        // §3.2: a backslash is escaped only if it would otherwise start an escape sequence.
         let is_plain_backslash = character == '\\' && sequence_at_start(&name[position..]).is_none();
         match SEQUENCES.iter().find(|(known, _)| *known == character) {
             Some((_, sequence)) if !is_plain_backslash => escaped.push_str(sequence),
@@ -31,14 +31,14 @@ pub fn escape(name: &str) -> String {
     escaped
 }
 
-/// The prepared localpart for a name that may be escaped already; `None` if it is not valid even with escapes.
+/// Converts a possibly escaped username to a normalized localpart. Returns `None` if it is invalid even after escaping.
 #[must_use]
 pub fn localpart(name: &str) -> Option<String> {
     let prepared = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
     prepared(name).or_else(|| prepared(&escape(name)))
 }
 
-/// The name for which a localpart stands.
+/// Recovers the original username from an escaped localpart.
 #[must_use]
 pub fn unescape(localpart: &str) -> String {
     let (mut name, mut rest) = (String::with_capacity(localpart.len()), localpart);
@@ -50,7 +50,8 @@ pub fn unescape(localpart: &str) -> String {
     name
 }
 
-/// The character of the sequence with which a text begins. Capital letters count, because preparation lowers them.
+/// Decodes the escape sequence at the start of `text`, if any. Matching is case-insensitive because normalization
+/// lowercases the localpart.
 fn sequence_at_start(text: &str) -> Option<char> {
     let start = text.get(..3)?;
     let found = SEQUENCES

@@ -1,27 +1,28 @@
-//! The profile `OpaqueString` (RFC 8265 §4.2) for resources. Case, symbols and the direction of letters do not matter.
+//! The `OpaqueString` profile (RFC 8265 §4.2), used for resourceparts. It preserves case and allows symbols and
+//! mixed-direction text.
 //!
-//! It differs from the RFC where that would refuse everyday names: invisible joiners and variation selectors are
-//! removed, because many emoji contain them, and characters that are newer than this program are accepted.
+//! We deviate from the RFC where it would reject everyday names: zero-width joiners and variation selectors, which many
+//! emoji contain, are stripped, and characters newer than our Unicode tables are accepted.
 
 use stringprep::tables;
 use unicode_normalization::UnicodeNormalization;
 
-/// The space of texts in Braille. Unicode has it among the symbols.
+/// The word separator in Braille text, which Unicode classifies as a symbol rather than a space.
 const BRAILLE_BLANK: char = '\u{2800}';
 
-/// Prepares a text. `None` if it contains a forbidden character.
+/// Applies the profile to `text`. Returns `None` if it contains a forbidden character.
 pub(super) fn prepare(text: &str) -> Option<String> {
     let visible = text.chars().filter(|&character| !is_removed(character));
     let prepared: String = visible.map(map_space).nfc().collect();
     (!prepared.chars().any(is_forbidden)).then_some(prepared)
 }
 
-/// Joiners, soft hyphens and variation selectors.
+/// Returns whether `c` is silently stripped, as joiners, soft hyphens and variation selectors are.
 fn is_removed(c: char) -> bool {
     tables::commonly_mapped_to_nothing(c) || matches!(c, '\u{e0100}'..='\u{e01ef}')
 }
 
-/// RFC 8265 §4.2.2: every space becomes U+0020. So does the empty Braille pattern, which looks like one.
+/// Maps all spaces to U+0020 (RFC 8265 §4.2.2), including the blank Braille pattern, which renders as a space.
 fn map_space(c: char) -> char {
     if tables::non_ascii_space_character(c) || c == BRAILLE_BLANK {
         ' '
@@ -30,7 +31,7 @@ fn map_space(c: char) -> char {
     }
 }
 
-/// Characters outside of the `FreeformClass` (RFC 8264 §4.3): those without a visible form or a fixed meaning.
+/// Returns whether `c` is outside the `FreeformClass` (RFC 8264 §4.3) because it is invisible or has no fixed meaning.
 fn is_forbidden(c: char) -> bool {
     c.is_control()
         || is_invisible(c)
@@ -39,8 +40,8 @@ fn is_forbidden(c: char) -> bool {
         || matches!(c, '\u{2028}' | '\u{2029}' | '\u{fff9}'..='\u{fffb}')
 }
 
-/// Characters with the Unicode property `Default_Ignorable_Code_Point`, and symbols without ink: the empty Braille
-/// pattern and the musical null notehead. Two names that differ only in them look the same.
+/// Returns whether `c` is a `Default_Ignorable_Code_Point` or a symbol with an empty glyph (the blank Braille pattern
+/// and the musical null notehead). Names that differ only in such characters look identical.
 pub(super) fn is_invisible(c: char) -> bool {
     matches!(
         c,

@@ -1,4 +1,5 @@
-//! Normalisation of the parts of a JID: a fast path for ASCII; stringprep, `OpaqueString` and IDNA for the rest.
+//! Normalization of JID parts. ASCII input takes a fast path; anything else goes through stringprep, `OpaqueString` or
+//! IDNA.
 
 use std::{borrow::Cow, net::Ipv6Addr};
 
@@ -12,18 +13,19 @@ use super::{
     stringprep::{self, Profile},
 };
 
-/// Longest label of a domain in its ASCII form (RFC 1035 §2.3.4).
+/// Maximum length of a domain label in its ASCII form (RFC 1035 §2.3.4).
 const LABEL_MAX_BYTES: usize = 63;
-/// Bytes of `xn--`, with which the ASCII form of an internationalised label begins.
+/// Length of the `xn--` prefix on the ASCII form of an internationalized label.
 const PREFIX_BYTES: usize = 4;
 
-/// Classes of bytes in a part, one bit each. A normalised part has no byte of these classes.
+/// Bit flags that classify a byte. A part whose bytes have no flags set is already normalized.
 mod class {
     pub(super) const UPPER: u8 = 1;
     pub(super) const FORBIDDEN: u8 = 2;
     pub(super) const NOT_ASCII: u8 = 4;
 }
 
+/// Maps each byte to its `class` flags.
 type Table = [u8; 256];
 
 static LOCALPART: Table = table(b"!#$%()*+,-.0123456789;=?[\\]^_`abcdefghijklmnopqrstuvwxyz{|}~");
@@ -48,12 +50,12 @@ const fn table(allowed: &[u8]) -> Table {
     table
 }
 
-/// Union of the classes of all bytes, without a branch for each byte.
+/// Returns the union of the class flags of all bytes in `text`, without branching per byte.
 fn classes(text: &str, table: &Table) -> u8 {
     text.bytes().fold(0, |all, byte| all | table[usize::from(byte)])
 }
 
-/// Lower-case form of an ASCII text without forbidden characters.
+/// Lowercases valid ASCII `text`, allocating only if `classes` shows that it contains uppercase.
 fn lower(text: &str, classes: u8) -> Cow<'_, str> {
     if classes & class::UPPER == 0 {
         Cow::Borrowed(text)
@@ -62,7 +64,7 @@ fn lower(text: &str, classes: u8) -> Cow<'_, str> {
     }
 }
 
-/// Normalises a localpart (RFC 7622 §3.3) with nodeprep.
+/// Normalizes a localpart (RFC 7622 §3.3) with nodeprep.
 pub(super) fn localpart(text: &str) -> Result<Cow<'_, str>, JidError> {
     check_length(text, JidError::EmptyLocalpart)?;
     let classes = classes(text, &LOCALPART);
@@ -77,7 +79,7 @@ pub(super) fn localpart(text: &str) -> Result<Cow<'_, str>, JidError> {
     Ok(lower(text, classes))
 }
 
-/// Normalises a resource (RFC 7622 §3.4).
+/// Normalizes a resourcepart (RFC 7622 §3.4).
 pub(super) fn resource(text: &str) -> Result<Cow<'_, str>, JidError> {
     check_length(text, JidError::EmptyResource)?;
     if text
@@ -91,7 +93,7 @@ pub(super) fn resource(text: &str) -> Result<Cow<'_, str>, JidError> {
     Ok(Cow::Owned(prepared))
 }
 
-/// Normalises a domain (RFC 7622 §3.2): a host name in Unicode form or an IP address, without a final dot.
+/// Normalizes a domainpart (RFC 7622 §3.2) to an IP address or a Unicode hostname with no trailing dot.
 pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     check_length(text, JidError::EmptyDomain)?;
     if let Some(rest) = text.strip_prefix('[') {
@@ -111,7 +113,7 @@ pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     Ok(lower(text, classes))
 }
 
-/// Whether the ASCII form of each label has at most [`LABEL_MAX_BYTES`] bytes.
+/// Returns whether every label fits in [`LABEL_MAX_BYTES`] bytes in its ASCII form.
 fn has_short_labels(name: &str) -> bool {
     (name.len() <= LABEL_MAX_BYTES && name.is_ascii()) || name.split('.').all(is_short_label)
 }
@@ -121,19 +123,19 @@ fn is_short_label(label: &str) -> bool {
         return label.len() <= LABEL_MAX_BYTES;
     }
     let max = LABEL_MAX_BYTES - PREFIX_BYTES;
-    // The ASCII form has a byte or more for each character. So a long label need not be encoded.
+    // Punycode needs at least one byte per character, so an overlong label can be rejected without encoding it.
     label.chars().count() <= max && punycode::encode_str(label).is_some_and(|ascii| ascii.len() <= max)
 }
 
-/// Classes of neighbouring bytes in a host name, one bit each.
+/// Bit flags that classify a pair of adjacent bytes in a hostname.
 mod pair {
     /// An empty label, or one that begins or ends with a hyphen (RFC 5890 §2.3.1).
     pub(super) const FORBIDDEN: u8 = 1;
-    /// Two hyphens: a label may be the ASCII form (`xn--…`) of an internationalised one.
+    /// Consecutive hyphens, which may indicate an A-label (`xn--…`).
     pub(super) const HYPHENS: u8 = 2;
 }
 
-/// Union of the classes of all neighbouring bytes.
+/// Returns the union of the `pair` flags of all adjacent bytes in `name`.
 fn byte_pairs(name: &str) -> u8 {
     let after = name.bytes().chain([b'.']);
     let before = [b'.'].into_iter().chain(name.bytes());
@@ -151,7 +153,7 @@ fn byte_pairs(name: &str) -> u8 {
 fn international(text: &str) -> Result<Cow<'_, str>, JidError> {
     let (unicode, outcome) = Uts46::new().to_unicode(text.as_bytes(), AsciiDenyList::EMPTY, Hyphens::CheckFirstLast);
     outcome.map_err(|_| JidError::Domain)?;
-    // Ideographic full stops are dots now.
+    // UTS 46 maps ideographic full stops to dots, which may produce a new trailing dot.
     let unicode = unicode.strip_suffix('.').unwrap_or(&unicode);
     check_length(unicode, JidError::EmptyDomain)?;
     let is_host_name = classes(unicode, &DOMAIN) & (class::FORBIDDEN | class::UPPER) == 0
@@ -163,7 +165,7 @@ fn international(text: &str) -> Result<Cow<'_, str>, JidError> {
     Ok(Cow::Owned(unicode.to_owned()))
 }
 
-/// Normalises an IPv6 address in brackets (RFC 3986 §3.2.2) to its shortest form (RFC 5952).
+/// Normalizes a bracketed IPv6 address (RFC 3986 §3.2.2) to its shortest form (RFC 5952).
 fn ipv6<'a>(text: &'a str, rest: &str) -> Result<Cow<'a, str>, JidError> {
     let address: Ipv6Addr = rest
         .strip_suffix(']')

@@ -1,7 +1,7 @@
 //! Stringprep (RFC 3454) with two profiles: nodeprep (RFC 6122 appendix A) and SASLprep (RFC 4013).
 //!
-//! Unassigned code points are accepted. The tables are those of Unicode 3.2 (2002), so refusing unassigned characters
-//! would refuse many letters of today. RFC 3454 §7 allows them for queries, and other servers accept them too.
+//! Unassigned code points are accepted. The tables date from Unicode 3.2 (2002), so rejecting them would rule out many
+//! characters in use today. RFC 3454 §7 allows them in queries, and other servers accept them too.
 
 use stringprep::tables;
 use unicode_normalization::{UnicodeNormalization, char::is_combining_mark};
@@ -11,21 +11,22 @@ use super::opaque_string::is_invisible;
 /// Characters forbidden in a localpart (RFC 7622 §3.3.1).
 pub(super) const LOCALPART_FORBIDDEN: &[char] = &['"', '&', '\'', '/', ':', '<', '>', '@'];
 
-/// Profile of stringprep.
+/// A stringprep profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// Localparts.
+    /// For localparts.
     Nodeprep,
-    /// Passwords.
+    /// For passwords.
     Saslprep,
 }
 
-/// Most repetitions until the text must be stable.
+/// Maximum number of additional rounds for the output to reach a fixed point.
 ///
-/// The tables of 2002 do not fold newer characters, but normalisation may turn those into letters that are folded.
+/// One round is not always enough: the 2002 tables do not case-fold newer characters, but normalization can turn those
+/// into characters that do need folding.
 const ROUNDS: usize = 4;
 
-/// Prepares a text. `None` if it contains a forbidden character or never becomes stable.
+/// Applies `profile` to `text`. Returns `None` if the result is prohibited or does not converge.
 pub(crate) fn prepare(profile: Profile, text: &str) -> Option<String> {
     let mut prepared = once(profile, text);
     for _ in 0..ROUNDS {
@@ -38,7 +39,7 @@ pub(crate) fn prepare(profile: Profile, text: &str) -> Option<String> {
     None
 }
 
-/// One round of mapping (RFC 3454 §3) and normalisation (§4).
+/// Performs one round of mapping (RFC 3454 §3) and normalization (§4).
 fn once(profile: Profile, text: &str) -> String {
     let mapped = text.chars().map(|character| match profile {
         // RFC 4013 §2.1. U+200B is in both tables; like libidn, this maps it to a space.
@@ -52,12 +53,12 @@ fn once(profile: Profile, text: &str) -> String {
     }
 }
 
-/// Checks prohibited characters and the rule for bidirectional text.
+/// Returns whether `text` is free of prohibited characters and satisfies the bidi rule.
 fn is_allowed(profile: Profile, text: &str) -> bool {
     !text.chars().any(|character| is_prohibited(profile, character)) && keeps_bidi_rule(profile, text)
 }
 
-/// Characters prohibited in the output (RFC 3454 §5).
+/// Returns whether `c` is prohibited in the output (RFC 3454 §5).
 fn is_prohibited(profile: Profile, c: char) -> bool {
     let is_prohibited_by_profile = match profile {
         // The tables lack the invisible characters that were added after 2002.
@@ -76,8 +77,8 @@ fn is_prohibited(profile: Profile, c: char) -> bool {
         || tables::tagging_character(c)
 }
 
-/// RFC 3454 §6: a text with right-to-left letters has no left-to-right letters, and begins and ends with the former.
-/// A localpart may also end with digits, as in RFC 8265 §3.3.
+/// Checks the bidi rule (RFC 3454 §6): a string containing right-to-left characters must start and end with one, and
+/// must not contain left-to-right characters. A localpart may also end with a digit, as in RFC 8265 §3.3.
 fn keeps_bidi_rule(profile: Profile, text: &str) -> bool {
     if !text.chars().any(tables::bidi_r_or_al) {
         return true;
@@ -88,7 +89,7 @@ fn keeps_bidi_rule(profile: Profile, text: &str) -> bool {
     };
     let mut from_end = text.chars().rev();
     let last = match profile {
-        // RFC 5893 §2: marks may follow the last letter.
+        // RFC 5893 §2: trailing combining marks are allowed.
         Profile::Nodeprep => from_end.find(|&character| !is_combining_mark(character)),
         Profile::Saslprep => from_end.next(),
     };

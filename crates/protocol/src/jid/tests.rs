@@ -14,10 +14,10 @@ fn check(text: &str, expected: Result<&str, JidError>) {
     assert_eq!(
         jid.as_str().parse(),
         Ok(jid.clone()),
-        "{text:?} parsing the result again changes nothing"
+        "parsing {text:?} should be idempotent"
     );
     let parts = Jid::from_parts(jid.local(), jid.domain(), jid.resource());
-    assert_eq!(parts.as_ref(), Ok(&jid), "{text:?} equals the JID made from its parts");
+    assert_eq!(parts.as_ref(), Ok(&jid), "{text:?} should equal the JID rebuilt from its parts");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn parts_have_1023_bytes_at_most_before_and_after_preparation() {
     check(&format!("{more}@example.org"), Err(JidError::TooLong));
     check(&format!("x{domain}"), Err(JidError::TooLong));
     check(&format!("example.org/{more}"), Err(JidError::TooLong));
-    // One character of four bytes becomes three characters.
+    // This four-byte character normalizes to three characters.
     check(
         &format!("example.org/{}", "\u{1d160}".repeat(200)),
         Err(JidError::TooLong),
@@ -98,7 +98,7 @@ fn labels_of_a_domain_have_63_bytes_at_most_in_their_ascii_form() {
     ] {
         check(&domain, Err(JidError::Domain));
     }
-    // `xn--`, the ASCII letters, a hyphen, and three letters for the last one.
+    // The A-label consists of `xn--`, the ASCII characters, a hyphen and three bytes that encode the umlaut.
     let umlaut = |length: usize| format!("{}\u{fc}.example", "x".repeat(length));
     check(&umlaut(55), Ok(&umlaut(55)));
     for length in [56, 62, 200] {
@@ -106,7 +106,7 @@ fn labels_of_a_domain_have_63_bytes_at_most_in_their_ascii_form() {
     }
 }
 
-/// The examples of RFC 7622 §3.5. Where they differ, the module comment says why.
+/// Checks the examples in RFC 7622 §3.5. The `jid` module docs explain the deviations.
 #[test]
 fn examples_of_the_rfc_are_accepted_and_refused() {
     for text in [
@@ -280,7 +280,7 @@ fn map_keys_can_be_looked_up_by_text() {
     assert_eq!(hasher.hash_one(&jid), hasher.hash_one(jid.as_str()));
 }
 
-/// Texts that are often valid JIDs, with characters from all of Unicode.
+/// Generates strings from the full Unicode range, biased toward valid JIDs.
 fn any_jid() -> impl Strategy<Value = String> {
     let part = prop_oneof![
         4 => "[a-zA-Z0-9._-]{1,12}",
@@ -323,7 +323,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 
     #[test]
-    fn displayed_jid_parses_to_the_same_jid(text in any_jid()) {
+    fn jid_round_trips_through_display(text in any_jid()) {
         if let Ok(jid) = text.parse::<Jid>() {
             prop_assert_eq!(jid.to_string().parse(), Ok(jid.clone()));
             prop_assert_eq!(Jid::from_parts(jid.local(), jid.domain(), jid.resource()), Ok(jid.clone()));
@@ -334,7 +334,7 @@ proptest! {
     }
 
     #[test]
-    fn every_character_is_refused_or_stable_after_parsing(character in any::<char>()) {
+    fn every_character_is_rejected_or_stable_after_parsing(character in any::<char>()) {
         let text = character.to_string();
         for (local, domain, resource) in [(Some(&text), "d", None), (None, &*text, None), (None, "d", Some(&text))] {
             let jid = Jid::from_parts(local.map(String::as_str), domain, resource.map(String::as_str));

@@ -2,32 +2,32 @@
 
 use super::Failure;
 
-/// Longest trace in characters (RFC 4505 §2).
+/// Maximum length of the trace information (RFC 4505 §2).
 const TRACE_MAX_CHARACTERS: usize = 255;
 
-/// Random bytes in a guest's localpart. Long enough that it cannot be guessed.
+/// Number of random bytes in a guest's localpart, enough to make it unguessable.
 pub const NAME_BYTES: usize = 16;
 
-/// The localpart of a guest (XEP-0175 §3): these random bytes as hexadecimal digits.
+/// Hex-encodes `random` to form a guest's localpart (XEP-0175 §3).
 #[must_use]
 pub fn guest_name(random: &[u8; NAME_BYTES]) -> String {
     random.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Whether a localpart has the form of a [guest's](guest_name). An account may have such a name, too.
+/// Returns whether `localpart` looks like a [guest name](guest_name). A registered account's name can also match.
 #[must_use]
 pub fn is_guest_name(localpart: &str) -> bool {
     localpart.len() == 2 * NAME_BYTES && localpart.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Checks the client's only message.
+/// Validates the client's initial response.
 ///
 /// # Errors
-/// `malformed-request` unless it is UTF-8 of at most 255 characters without NUL.
+/// Returns `malformed-request` if the message is not valid UTF-8, contains NUL or exceeds 255 characters.
 pub fn check(message: &[u8]) -> Result<(), Failure> {
-    let trace = std::str::from_utf8(message).map_err(|_| Failure::malformed("the trace is not UTF-8"))?;
+    let trace = std::str::from_utf8(message).map_err(|_| Failure::malformed("trace is not valid UTF-8"))?;
     if trace.contains('\0') || trace.chars().count() > TRACE_MAX_CHARACTERS {
-        return Err(Failure::malformed("the trace is too long or contains NUL"));
+        return Err(Failure::malformed("trace is too long or contains NUL"));
     }
     Ok(())
 }

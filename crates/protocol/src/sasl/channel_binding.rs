@@ -2,20 +2,20 @@
 
 use std::fmt;
 
-/// Channel binding types for TLS 1.2 and 1.3 (XEP-0440). `tls-unique` is missing, because it does not exist in TLS 1.3.
+/// A channel binding type for TLS 1.2 and 1.3 (XEP-0440). `tls-unique` is omitted because it is undefined for TLS 1.3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ChannelBinding {
-    /// RFC 9266: keying material of this connection.
+    /// Keying material exported from the connection (RFC 9266).
     TlsExporter,
-    /// RFC 5929 §4: hash of the server's certificate. XEP-0440 requires it of every server.
+    /// A hash of the server's certificate (RFC 5929 §4). XEP-0440 requires all servers to support this type.
     TlsServerEndPoint,
 }
 
 impl ChannelBinding {
-    /// All types, the stronger first.
+    /// All types, strongest first.
     pub const ALL: [Self; 2] = [Self::TlsExporter, Self::TlsServerEndPoint];
 
-    /// Registered name.
+    /// Returns the IANA-registered name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -31,17 +31,17 @@ impl fmt::Display for ChannelBinding {
     }
 }
 
-/// Channel binding data of a TLS connection.
+/// The channel binding data available on a TLS connection.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Channel<'a> {
-    /// RFC 9266: keying material for `EXPORTER-Channel-Binding`, 32 bytes.
+    /// 32 bytes of keying material exported with the label `EXPORTER-Channel-Binding` (RFC 9266).
     pub tls_exporter: Option<&'a [u8]>,
-    /// RFC 5929 §4.1: hash of the server's certificate.
+    /// Hash of the server's certificate (RFC 5929 §4.1).
     pub tls_server_end_point: Option<&'a [u8]>,
 }
 
 impl<'a> Channel<'a> {
-    /// Data for this type; `None` if the connection does not support it.
+    /// Returns the data for `binding`, or `None` if the connection does not support that type.
     #[must_use]
     pub fn data(self, binding: ChannelBinding) -> Option<&'a [u8]> {
         match binding {
@@ -50,7 +50,7 @@ impl<'a> Channel<'a> {
         }
     }
 
-    /// Types that this connection supports.
+    /// Iterates over the types this connection supports, strongest first.
     pub fn types(self) -> impl Iterator<Item = ChannelBinding> {
         ChannelBinding::ALL
             .into_iter()
@@ -59,7 +59,7 @@ impl<'a> Channel<'a> {
 }
 
 impl fmt::Debug for Channel<'_> {
-    /// Hides the keying material, which must not be logged.
+    /// Omits the keying material to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.types()).finish()
     }

@@ -1,24 +1,25 @@
 //! XEP-0474 (0.5.0): SASL SCRAM Downgrade Protection, and XEP-0515 (0.1.0): TLS Channel-Binding Downgrade Protection.
-//! The server-first-message contains a hash of the offered mechanisms. The proof covers it, so the client notices if an
-//! attacker removed any of them.
+//!
+//! The server-first-message carries a hash of the advertised mechanisms. Because the SCRAM proof covers that message,
+//! an attacker cannot strip a mechanism without the client noticing.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::scram::Hash;
 
-/// Mechanisms and TLS version offered on a connection.
+/// The advertised mechanisms, channel binding types and TLS version of a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Offer<'a> {
-    /// Offered mechanisms of the SASL profile in use, in any order.
+    /// Mechanisms advertised for the SASL profile in use, in any order.
     pub mechanisms: &'a [&'a str],
-    /// Offered channel binding types (XEP-0440); `None` if none were announced.
+    /// Advertised channel binding types (XEP-0440), if any.
     pub channel_bindings: Option<&'a [&'a str]>,
-    /// TLS version number, for example `0x0304`; `None` without TLS or if unknown.
+    /// TLS version number, such as `0x0304`. `None` if it is unknown or the connection is unencrypted.
     pub tls_version: Option<u16>,
 }
 
-/// Attributes `h` and `t` for a server-first-message, each with a comma before it.
+/// Formats the `h` and `t` attributes for a server-first-message, each with a leading comma.
 #[must_use]
 pub fn attributes(hash: Hash, offer: Offer<'_>) -> String {
     let digest = hash.digest(offer.text().as_bytes());
@@ -30,7 +31,8 @@ pub fn attributes(hash: Hash, offer: Offer<'_>) -> String {
 }
 
 impl Offer<'_> {
-    /// Hashed text (XEP-0474 §5.1): both lists sorted by octets, items separated by U+001E, lists by U+001F.
+    /// Builds the string to hash (XEP-0474 §5.1). Each list is sorted by octet value and joined with U+001E, and the
+    /// lists are separated by U+001F.
     fn text(self) -> String {
         let mut text = sorted(self.mechanisms);
         if let Some(channel_bindings) = self.channel_bindings {

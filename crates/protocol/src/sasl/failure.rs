@@ -7,16 +7,16 @@ use crate::{Element, ns};
 
 macro_rules! conditions {
     ($($variant:ident $text:literal,)+) => {
-        /// Defined conditions of SASL failures (RFC 6120 §6.5).
+        /// A defined SASL failure condition (RFC 6120 §6.5).
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[allow(missing_docs, reason = "defined in the RFC")]
         pub enum FailureCondition { $($variant,)+ }
 
         impl FailureCondition {
-            /// Every condition, in the order of the RFC.
+            /// All conditions, in RFC order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// Name of the element.
+            /// Returns the condition's element name.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)+ }
@@ -39,17 +39,17 @@ conditions! {
     TemporaryAuthFailure "temporary-auth-failure",
 }
 
-/// Failed login, as sent to the client.
+/// An authentication failure, as reported to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// Defined condition.
     pub condition: FailureCondition,
-    /// Explanation for a person.
+    /// Human-readable description.
     pub text: Option<Cow<'static, str>>,
 }
 
 impl Failure {
-    /// Creates a failure with a text.
+    /// Creates a failure with a human-readable description.
     pub fn new(condition: FailureCondition, text: impl Into<Cow<'static, str>>) -> Self {
         Self {
             condition,
@@ -57,12 +57,13 @@ impl Failure {
         }
     }
 
-    /// The client's message violates its mechanism's grammar.
+    /// Creates a `malformed-request` failure, for a message that violates the mechanism's grammar.
     pub fn malformed(text: &'static str) -> Self {
         Self::new(FailureCondition::MalformedRequest, text)
     }
 
-    /// Wrong name, password or proof. It has no text, so that an attacker cannot learn which was wrong.
+    /// Creates a `not-authorized` failure, for an incorrect username, password or proof. It carries no description, so
+    /// an attacker cannot tell which was wrong.
     #[must_use]
     pub const fn not_authorized() -> Self {
         Self {
@@ -71,13 +72,13 @@ impl Failure {
         }
     }
 
-    /// `<failure/>` for SASL (RFC 6120 §6.5).
+    /// Builds the SASL `<failure/>` element (RFC 6120 §6.5).
     #[must_use]
     pub fn to_sasl(&self) -> Element {
         self.element(ns::SASL)
     }
 
-    /// `<failure/>` for SASL2 (XEP-0388 §2.6.2). The condition keeps its namespace.
+    /// Builds the SASL2 `<failure/>` element (XEP-0388 §2.6.2). The condition stays in the SASL namespace.
     #[must_use]
     pub fn to_sasl2(&self) -> Element {
         self.element(ns::SASL2)
@@ -136,6 +137,6 @@ mod tests {
             .map(|condition| condition.as_str())
             .collect();
         assert_eq!(names.len(), 11);
-        assert!(names.is_sorted(), "the RFC lists them alphabetically: {names:?}");
+        assert!(names.is_sorted(), "conditions should be in alphabetical order, as in the RFC: {names:?}");
     }
 }

@@ -1,25 +1,26 @@
-//! HT-SHA-256-… (draft-schmaus-kitten-sasl-ht-09, required by XEP-0484): proof of a token in one round trip.
+//! The HT-SHA-256-… mechanisms (draft-schmaus-kitten-sasl-ht-09, required by XEP-0484), which prove possession of a
+//! token in a single round trip.
 
 use super::Failure;
 use super::scram::{Hash, Output};
 
 const HASH: Hash = Hash::Sha256;
 
-/// Client's message: `authcid NUL initiator-hashed-token`.
+/// The client's message: `authcid NUL initiator-hashed-token`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// Name of the user.
+    /// Authentication identity (the username).
     pub authcid: &'a str,
     hashed_token: &'a [u8],
 }
 
 impl<'a> Message<'a> {
-    /// Parses the client's only message.
+    /// Parses the client's initial response.
     ///
     /// # Errors
-    /// `malformed-request` unless it is a name, a NUL and a hash.
+    /// Returns `malformed-request` unless the message is a username and a hash separated by NUL.
     pub fn parse(message: &'a [u8]) -> Result<Self, Failure> {
-        const BAD: &str = "the message is not a name, a NUL and a hashed token";
+        const BAD: &str = "expected a username and a hashed token separated by NUL";
         let end = message
             .iter()
             .position(|byte| *byte == 0)
@@ -32,7 +33,7 @@ impl<'a> Message<'a> {
         Ok(Self { authcid, hashed_token })
     }
 
-    /// Whether the client has this token. Compares in constant time.
+    /// Returns whether the message proves possession of `token`. The comparison is constant-time.
     #[must_use]
     pub fn proves(&self, token: &str, channel_data: &[u8]) -> bool {
         HASH.hmac(token.as_bytes(), &[b"Initiator", channel_data])
@@ -40,13 +41,13 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Server's response, which proves that it has the token too.
+/// Computes the server's response, which proves that the server also knows the token.
 #[must_use]
 pub fn responder(token: &str, channel_data: &[u8]) -> Output {
     HASH.hmac(token.as_bytes(), &[b"Responder", channel_data])
 }
 
-/// Client's message for this token.
+/// Builds the client's message for `token`.
 #[must_use]
 pub fn initiator(authcid: &str, token: &str, channel_data: &[u8]) -> Vec<u8> {
     let hashed_token = HASH.hmac(token.as_bytes(), &[b"Initiator", channel_data]);
@@ -75,7 +76,7 @@ mod tests {
         );
         assert!(
             !responder("secret-token:a", b"channel").is(message.hashed_token),
-            "the server's proof differs from the client's"
+            "server and client proofs should differ"
         );
     }
 

@@ -9,28 +9,28 @@ use super::scram::Hash;
 /// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mechanism {
-    /// RFC 5802 and RFC 7677.
+    /// Salted challenge-response authentication (RFC 5802, RFC 7677).
     Scram {
-        /// Hash function.
+        /// Selects SCRAM-SHA-1 or SCRAM-SHA-256.
         hash: Hash,
         /// Whether this is the `-PLUS` variant, with channel binding.
         plus: bool,
     },
-    /// RFC 4422 appendix A: the client's certificate identifies the user.
+    /// Client certificate authentication (RFC 4422 appendix A).
     External,
-    /// RFC 4616.
+    /// Plaintext password authentication (RFC 4616).
     Plain,
-    /// RFC 7628: a token of an issuer.
+    /// OAuth bearer token authentication (RFC 7628).
     OAuthBearer,
-    /// RFC 4505.
+    /// Guest access without credentials (RFC 4505).
     Anonymous,
-    /// `HT-SHA-256-…` with this channel binding; `None` for `HT-SHA-256-NONE`.
+    /// `HT-SHA-256-…` with the given channel binding type, or `HT-SHA-256-NONE` without one.
     HashedToken(Option<ChannelBinding>),
 }
 
-/// Error for an unsupported mechanism.
+/// The error returned when parsing an unsupported mechanism name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the mechanism is not known here")]
+#[error("unknown SASL mechanism")]
 pub struct UnknownMechanism;
 
 impl Mechanism {
@@ -61,7 +61,7 @@ impl Mechanism {
         Self::HashedToken(None),
     ];
 
-    /// Registered name.
+    /// Returns the mechanism's registered name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,16 +1,10 @@
-//! SASL (RFC 4422) as XMPP uses it (RFC 6120 §6, XEP-0388): mechanisms as state machines from bytes to bytes.
+//! SASL (RFC 4422) mechanisms for XMPP (RFC 6120 §6, XEP-0388), implemented as state machines over byte strings.
 //!
-//! Nothing here uses a database or generates random numbers. The caller provides the account's keys, a nonce and the
-//! channel binding data.
+//! The mechanisms are deterministic and never access the database: the caller supplies the account's keys, the nonce
+//! and the channel binding data.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | names of mechanisms, and which use channel binding | [`Mechanism`] |
-//! | SCRAM client and server, and its keys | [`scram`] |
-//! | PLAIN, EXTERNAL, ANONYMOUS | [`plain`], [`external`], [`anonymous`] |
-//! | HT-SHA-256-…, for tokens (XEP-0484) | [`hashed_token`] |
-//! | OAUTHBEARER | [`oauth_bearer`] |
-//! | failures | [`Failure`] |
+//! [`Mechanism`] lists the supported mechanisms, which are implemented in [`scram`], [`plain`], [`external`],
+//! [`anonymous`], [`hashed_token`] (XEP-0484) and [`oauth_bearer`]. They report errors as a [`Failure`].
 
 pub mod anonymous;
 mod channel_binding;

@@ -1,24 +1,24 @@
-//! OAUTHBEARER (RFC 7628, XEP-0493). It contains a token, so it is allowed with TLS only.
+//! OAUTHBEARER (RFC 7628, XEP-0493). The token is sent in the clear, so this mechanism requires TLS.
 
 use super::Failure;
 
-/// Client's first message (RFC 7628 §3.1).
+/// The client's initial response (RFC 7628 §3.1).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Message<'a> {
     /// Authorization identity, if the client requests one.
     pub authzid: Option<String>,
-    /// The token; empty if the client asks where to get one.
+    /// The bearer token. A client sends an empty token to discover where to obtain one.
     pub token: &'a str,
 }
 
 impl<'a> Message<'a> {
-    /// Parses the client's first message.
+    /// Parses the client's initial response.
     ///
     /// # Errors
-    /// `malformed-request` if it violates the grammar.
+    /// Returns `malformed-request` if the message violates the grammar.
     pub fn parse(message: &'a [u8]) -> Result<Self, Failure> {
         let parsed = std::str::from_utf8(message).ok().and_then(Self::parse_text);
-        parsed.ok_or_else(|| Failure::malformed("OAUTHBEARER needs a GS2 header and auth=Bearer with a token"))
+        parsed.ok_or_else(|| Failure::malformed("OAUTHBEARER requires a GS2 header and auth=Bearer with a token"))
     }
 
     fn parse_text(text: &'a str) -> Option<Self> {

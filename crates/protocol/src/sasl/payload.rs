@@ -1,14 +1,14 @@
-//! SASL messages as character data (RFC 6120 §6.4): base64, with `=` for an empty initial response.
+//! Encoding of SASL messages as XML character data (RFC 6120 §6.4): base64, with `=` for an empty initial response.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Failure, FailureCondition};
 
-/// Decodes the text of `<auth/>`, `<response/>` or `<initial-response/>`. `None` if there is no message.
+/// Decodes the content of `<auth/>`, `<response/>` or `<initial-response/>`. Returns `None` if the element is empty.
 ///
 /// # Errors
-/// `incorrect-encoding` for anything but strict base64: no white space, complete padding (RFC 6120 §13.9.1).
+/// Returns `incorrect-encoding` unless `text` is strict base64, with full padding and no whitespace (RFC 6120 §13.9.1).
 pub fn decode(text: &str) -> Result<Option<Vec<u8>>, Failure> {
     match text {
         "" => Ok(None),
@@ -16,17 +16,17 @@ pub fn decode(text: &str) -> Result<Option<Vec<u8>>, Failure> {
         _ => STANDARD
             .decode(text)
             .map(Some)
-            .map_err(|_| Failure::new(FailureCondition::IncorrectEncoding, "this is not base64")),
+            .map_err(|_| Failure::new(FailureCondition::IncorrectEncoding, "invalid base64")),
     }
 }
 
-/// Text of a challenge or response; empty for an empty message.
+/// Encodes a challenge or response. An empty message yields an empty string.
 #[must_use]
 pub fn encode(message: &[u8]) -> String {
     STANDARD.encode(message)
 }
 
-/// Text of an initial response; `=` for an empty message, because no text means no initial response.
+/// Encodes an initial response. An empty message is encoded as `=` to distinguish it from an absent one.
 #[must_use]
 pub fn encode_initial(message: &[u8]) -> String {
     if message.is_empty() {

@@ -1,35 +1,36 @@
-//! PLAIN (RFC 4616). It contains the password, so it is allowed with TLS only.
+//! PLAIN (RFC 4616). The password is sent in the clear, so this mechanism requires TLS.
 
 use std::fmt;
 
 use super::Failure;
 
-/// Client's message: `[authzid] NUL authcid NUL passwd`.
+/// The client's message: `[authzid] NUL authcid NUL passwd`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// Authorization identity; empty if the client requests none.
+    /// Authorization identity, or empty if the client did not request one.
     pub authzid: &'a str,
-    /// Name of the user.
+    /// Authentication identity (the username).
     pub authcid: &'a str,
-    /// Password as typed.
+    /// The password as sent, before normalization.
     pub password: &'a str,
 }
 
 impl<'a> Message<'a> {
-    /// Parses the client's only message.
+    /// Parses the client's initial response.
     ///
     /// # Errors
-    /// `malformed-request` unless it is UTF-8 with exactly two NULs, a name and a password.
+    /// Returns `malformed-request` unless the message is valid UTF-8 with exactly two NULs and a non-empty username and
+    /// password.
     pub fn parse(message: &'a [u8]) -> Result<Self, Failure> {
-        let text = std::str::from_utf8(message).map_err(|_| Failure::malformed("the message is not UTF-8"))?;
+        let text = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
         let mut parts = text.split('\0');
         let (Some(authzid), Some(authcid), Some(password), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(Failure::malformed("PLAIN has exactly two NULs"));
+            return Err(Failure::malformed("PLAIN message must contain exactly two NULs"));
         };
         if authcid.is_empty() || password.is_empty() {
-            return Err(Failure::malformed("PLAIN needs a name and a password"));
+            return Err(Failure::malformed("PLAIN requires a username and a password"));
         }
         Ok(Self {
             authzid,
@@ -40,7 +41,7 @@ impl<'a> Message<'a> {
 }
 
 impl fmt::Debug for Message<'_> {
-    /// Hides the password, which must not be logged.
+    /// Omits the password to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Message")
             .field("authzid", &self.authzid)
@@ -59,7 +60,7 @@ mod tests {
         match (Message::parse(message), expected) {
             (Ok(found), Some(expected)) => assert_eq!((found.authzid, found.authcid, found.password), expected),
             (Err(failure), None) => assert_eq!(failure.condition, FailureCondition::MalformedRequest),
-            (found, expected) => panic!("{text:?}: {found:?} instead of {expected:?}"),
+            (found, expected) => panic!("{text:?}: expected {expected:?}, got {found:?}"),
         }
     }
 
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn debug_output_hides_the_password() {
-        let message = Message::parse(b"\0juliet\0r0m30").expect("it is well-formed");
+        let message = Message::parse(b"\0juliet\0r0m30").expect("message is well-formed");
         assert!(!format!("{message:?}").contains("r0m30"));
     }
 }

@@ -6,17 +6,18 @@ use i18n::{Text, Translatable, text};
 
 use crate::jid::stringprep::{Profile, prepare};
 
-/// Longest password in bytes. RFC 8265 §4.1 sets no limit, but hashing needs one for its time and memory.
+/// Maximum password length in bytes. RFC 8265 §4.1 sets no limit, but we need to bound the time and memory spent
+/// hashing.
 pub const PASSWORD_MAX_BYTES: usize = 1024;
 
-/// Reason why a text cannot be a password.
+/// The reason a password is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadPassword {
-    /// Empty, or nothing is left after preparation.
+    /// Empty, either before or after normalization.
     Empty,
     /// Longer than [`PASSWORD_MAX_BYTES`].
     TooLong,
-    /// A control character or another one that RFC 4013 forbids.
+    /// Contains a character that RFC 4013 prohibits, such as a control character.
     Character,
 }
 
@@ -25,17 +26,17 @@ impl Translatable for BadPassword {
         match self {
             Self::Empty => text!("the password is empty"),
             Self::TooLong => text!("the password is longer than {max} bytes", max = PASSWORD_MAX_BYTES),
-            Self::Character => text!("the password has a character that is not allowed, such as a control character"),
+            Self::Character => text!("the password contains an invalid character, such as a control character"),
         }
     }
 }
 
 i18n::impl_display!(BadPassword);
 
-/// Normalises a password before hashing, so that it does not depend on the keyboard or client.
+/// Normalizes a password so that it hashes the same way regardless of keyboard or client.
 ///
 /// # Errors
-/// If it is empty, too long or contains forbidden characters.
+/// Fails if the password is empty, is too long or contains prohibited characters.
 pub fn saslprep(password: &str) -> Result<Cow<'_, str>, BadPassword> {
     if password.len() > PASSWORD_MAX_BYTES {
         return Err(BadPassword::TooLong);
@@ -73,7 +74,7 @@ mod tests {
         check("\u{ad}", Err(BadPassword::Empty));
         check("a\nb", Err(BadPassword::Character));
         check(&"x".repeat(1025), Err(BadPassword::TooLong));
-        // One character of three bytes becomes eighteen characters.
+        // This three-byte character normalizes to 18 characters.
         check(&"\u{fdfa}".repeat(300), Err(BadPassword::TooLong));
     }
 }

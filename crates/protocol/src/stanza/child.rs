@@ -1,4 +1,4 @@
-//! A child of a stanza in canonical XML.
+//! Stanza children, stored as canonical XML.
 
 use bytes::Bytes;
 
@@ -7,11 +7,13 @@ use crate::{
     stream::{self, tree},
 };
 
-/// A child of a stanza in canonical XML. Elements have no prefixes; `xmlns` is written where the namespace differs from
-/// the parent's. Entities are resolved and escaped in one way, and empty elements are written as `<a/>`. An attribute
-/// with a namespace declares its prefix on the same element.
+/// A direct child of a stanza, serialized as canonical XML.
 ///
-/// A child in the content namespace has no `xmlns`, so its bytes fit client and server streams.
+/// In canonical XML, element names are unprefixed and `xmlns` appears only where the namespace differs from the
+/// parent's. Entities are resolved and re-escaped uniformly, empty elements are written as `<a/>`, and a namespaced
+/// attribute's prefix is declared on the same element.
+///
+/// A child in the content namespace has no `xmlns`, so the same bytes are valid on both c2s and s2s streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Child {
     bytes: Bytes,
@@ -20,11 +22,11 @@ pub struct Child {
     ns_len: u32,
 }
 
-/// Value of `ns_len` for a child in the content namespace.
+/// Sentinel `ns_len` for a child in the content namespace.
 const CONTENT_NS: u32 = u32::MAX;
-/// Maximum size of the unused memory of a child, in bytes. Limits of queues count only the used part.
+/// Maximum spare capacity in a child's buffer. Queue limits only account for the bytes in use.
 const SPARE_BYTES_MAX: usize = 1024;
-/// Bytes between name and namespace in canonical XML.
+/// The bytes between an element's name and its namespace in canonical XML.
 const XMLNS: &[u8] = b" xmlns='";
 
 impl Child {
@@ -39,9 +41,8 @@ impl Child {
         Self::from_canonical(bytes.into())
     }
 
-    /// Wraps canonical XML from this crate's tokenizer or writer. Parse bytes from elsewhere with
-    /// [`crate::Stanza::parse`]
-    /// or [`tree::parse`].
+    /// Wraps canonical XML produced by this crate's tokenizer or writer, without validating it. For bytes from any
+    /// other source, use [`crate::Stanza::parse`] or [`tree::parse`].
     #[must_use]
     pub fn from_canonical(bytes: Bytes) -> Self {
         let name_len = bytes
@@ -53,11 +54,11 @@ impl Child {
             .get(1 + name_len..)
             .and_then(|rest| rest.strip_prefix(XMLNS))
             .and_then(|value| memchr::memchr(b'\'', value));
-        let to_u32 = |len: usize| u32::try_from(len).expect("a child has less than 4 GiB");
+        let to_u32 = |len: usize| u32::try_from(len).expect("child is smaller than 4 GiB");
         Self::with_lengths(bytes, to_u32(name_len), ns_len.map(to_u32))
     }
 
-    /// Wraps canonical XML, with the length of the name and that of the namespace, if written.
+    /// Wraps canonical XML whose name and namespace lengths are known. `ns_len` is `None` if there is no `xmlns`.
     pub(crate) fn with_lengths(bytes: Bytes, name_len: u32, ns_len: Option<u32>) -> Self {
         Self {
             bytes,
@@ -66,13 +67,13 @@ impl Child {
         }
     }
 
-    /// Local name.
+    /// Returns the local name.
     #[must_use]
     pub fn name(&self) -> &str {
         text(self.name_bytes())
     }
 
-    /// Namespace, escaped as in XML; `jabber:client` for the content namespace.
+    /// Returns the namespace, still XML-escaped. The content namespace is reported as `jabber:client`.
     #[must_use]
     pub fn ns(&self) -> &str {
         text(self.ns_bytes())
@@ -90,19 +91,19 @@ impl Child {
         self.bytes.get(start..start + self.ns_len as usize).unwrap_or_default()
     }
 
-    /// Whether the child has this name and namespace.
+    /// Returns whether the child has the given name and namespace.
     #[must_use]
     pub fn is(&self, name: &str, ns: &str) -> bool {
         self.name_bytes() == name.as_bytes() && self.ns_bytes() == ns.as_bytes()
     }
 
-    /// Whether the child has this namespace.
+    /// Returns whether the child is in the namespace `ns`.
     #[must_use]
     pub fn is_in(&self, ns: &str) -> bool {
         self.ns_bytes() == ns.as_bytes()
     }
 
-    /// The canonical XML.
+    /// Returns the canonical XML.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
@@ -114,7 +115,7 @@ impl Child {
         tree::parse(&self.bytes, ns::CLIENT).expect("canonical bytes are well-formed")
     }
 
-    /// Text of the child itself, for example of `<body/>`, `<show/>` or `<priority/>`.
+    /// Returns the direct text content of a child such as `<body/>`, `<show/>` or `<priority/>`.
     #[must_use]
     pub fn text(&self) -> String {
         match stream::plain_content(&self.bytes) {
@@ -123,7 +124,7 @@ impl Child {
         }
     }
 
-    /// Value of an attribute, without parsing the whole child.
+    /// Returns the value of an attribute without parsing the whole child.
     #[must_use]
     pub fn attr(&self, name: &str) -> Option<String> {
         stream::first_attribute(&self.bytes, name)

@@ -1,6 +1,6 @@
-//! Kinds of stanzas and their types.
+//! Stanza kinds and their `type` attributes.
 
-/// Kind of a stanza, with its type.
+/// A stanza's element name and `type` attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `<message/>`.
@@ -48,7 +48,7 @@ pub enum IqType {
 }
 
 impl Kind {
-    /// Name of the element.
+    /// Returns the stanza's element name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl Kind {
         }
     }
 
-    /// Value of the `type` attribute; `None` for the default, which is left out.
+    /// Returns the value of the `type` attribute, or `None` for the default type, which is omitted on the wire.
     #[must_use]
     pub fn type_str(self) -> Option<&'static str> {
         match self {
@@ -68,7 +68,7 @@ impl Kind {
         }
     }
 
-    /// Whether this is an error, which must never be answered with an error (RFC 6120 §8.3.1).
+    /// Returns whether this is an error stanza, which must never be bounced (RFC 6120 §8.3.1).
     #[must_use]
     pub fn is_error(self) -> bool {
         matches!(
@@ -79,7 +79,7 @@ impl Kind {
 }
 
 impl MessageType {
-    /// Parses the attribute; unknown and absent ones are `Normal` (RFC 6121 §5.2.2).
+    /// Parses a `type` attribute, defaulting to `Normal` if it is absent or unknown (RFC 6121 §5.2.2).
     #[must_use]
     pub fn parse(text: Option<&str>) -> Self {
         match text {
@@ -91,7 +91,7 @@ impl MessageType {
         }
     }
 
-    /// Value of the attribute; `None` for `Normal`.
+    /// Returns the value of the `type` attribute, or `None` for `Normal`.
     #[must_use]
     pub fn as_str(self) -> Option<&'static str> {
         match self {
@@ -105,7 +105,7 @@ impl MessageType {
 }
 
 impl PresenceType {
-    /// Parses the attribute; `None` for an unknown type.
+    /// Parses a `type` attribute. Returns `None` if the value is unknown.
     #[must_use]
     pub fn parse(text: Option<&str>) -> Option<Self> {
         Some(match text {
@@ -121,7 +121,7 @@ impl PresenceType {
         })
     }
 
-    /// Value of the attribute; `None` for `Available`.
+    /// Returns the value of the `type` attribute, or `None` for `Available`.
     #[must_use]
     pub fn as_str(self) -> Option<&'static str> {
         match self {
@@ -138,7 +138,7 @@ impl PresenceType {
 }
 
 impl IqType {
-    /// Parses the attribute; `None` if it is absent or unknown.
+    /// Parses a `type` attribute. Returns `None` if it is absent or unknown.
     #[must_use]
     pub fn parse(text: Option<&str>) -> Option<Self> {
         Some(match text? {
@@ -150,7 +150,7 @@ impl IqType {
         })
     }
 
-    /// Value of the attribute.
+    /// Returns the value of the `type` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -161,14 +161,14 @@ impl IqType {
         }
     }
 
-    /// Whether this is a request, which needs a response.
+    /// Returns whether this is a `get` or `set`, which requires a response.
     #[must_use]
     pub fn is_request(self) -> bool {
         matches!(self, Self::Get | Self::Set)
     }
 }
 
-/// Name of a stanza's element.
+/// A stanza's element name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Name {
     Message,

@@ -1,5 +1,5 @@
-//! Builds a frame from the tokens of one first-level element. Checks the rules of XML beyond single tokens: matching
-//! tags, declared prefixes and unique attributes.
+//! Builds a frame from the tokens of one first-level element, enforcing the well-formedness rules that go beyond token
+//! syntax: matching tags, declared prefixes and unique attributes.
 
 use std::borrow::Cow;
 
@@ -17,22 +17,23 @@ use super::{
 };
 use crate::{Condition, StanzaError, StreamCondition, StreamError, ns, stanza::Name};
 
-/// Bytes of an inherited namespace that do not count for the size limit. Usual namespaces are shorter.
+/// How much of an inherited namespace is exempt from the size limit. Typical namespaces are shorter than this.
 const FREE_NAMESPACE_BYTES: usize = 64;
 
-/// Builder for the element that is being read.
+/// Parser state for the current first-level element.
 pub(super) struct Builder {
     limits: Limits,
     scope: Scope,
-    /// Names of all open elements as written, concatenated.
+    /// Qualified names of all open elements, concatenated.
     names: SmallVec<[u8; 128]>,
     open: SmallVec<[Open; 8]>,
     nodes: usize,
-    /// Bytes of namespaces in the output.
+    /// Total length of the namespaces in the output.
     namespace_bytes: usize,
-    /// Bytes of long namespaces that the output omits. A tree of the stanza would have them in each element.
+    /// Total excess length of long inherited namespaces. The output omits them, but parsing the stanza into a tree
+    /// would copy them into every element.
     inherited_bytes: usize,
-    /// Default namespace outside of the element.
+    /// Default namespace of the enclosing scope.
     parent_default: Ns,
     target: Target,
     canonical: Canonical,
@@ -42,35 +43,35 @@ pub(super) struct Builder {
 /// An element whose end tag has not arrived yet.
 #[derive(Clone, Copy)]
 struct Open {
-    /// Start of its name in `names`.
+    /// Offset of the element's name in `names`.
     name: u32,
     ns: Ns,
-    /// Default namespace of its children.
+    /// Default namespace for the element's children.
     default: Ns,
-    /// State of the scope before its declarations.
+    /// Scope to restore when the element closes.
     mark: Mark,
-    /// Its start tag in the canonical bytes.
+    /// The element's start tag in the canonical output.
     written: Written,
 }
 
-/// Type of the frame that is built.
+/// The kind of frame being built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
-    /// Not known before the first tag: a stanza if its namespace is this content namespace.
+    /// Awaiting the first tag. The element is a stanza if that tag is in the given content namespace.
     Undecided(&'static str),
     Stanza,
     Tree,
 }
 
 impl Builder {
-    /// Builder for a first-level element of a stream: a stanza or another element.
+    /// Creates a builder for a first-level stream element, which may or may not be a stanza.
     pub(super) fn for_stream(namespaces: &ParentNamespaces, content_ns: &'static str, limits: Limits) -> Self {
         let mut builder = Self::new(Target::Undecided(content_ns), limits.for_peer());
         builder.enter(namespaces);
         builder
     }
 
-    /// Builder for an element that always becomes a tree.
+    /// Creates a builder that always produces a tree.
     pub(super) fn for_tree(namespaces: &ParentNamespaces, limits: Limits) -> Self {
         let mut builder = Self::new(Target::Tree, limits);
         builder.enter(namespaces);
@@ -101,31 +102,32 @@ impl Builder {
         &self.limits
     }
 
-    /// Number of open elements.
+    /// Returns the number of open elements.
     pub(super) fn depth(&self) -> usize {
         self.open.len()
     }
 
-    /// Refuses a stanza that is too large. The rest of it must be read past.
+    /// Rejects an oversized stanza. The caller must skip the rest of it.
     ///
     /// # Errors
-    /// If the stream must end instead.
+    /// Returns a stream error if the element cannot be skipped.
     pub(super) fn refuse_too_large(&mut self) -> Result<Frame, StreamError> {
-        let text = format!("a stanza may have at most {} bytes", self.limits.stanza_bytes);
+        let text = format!("stanza exceeds the limit of {} bytes", self.limits.stanza_bytes);
         self.refuse(text.into()).ok_or_else(fault::too_large)
     }
 
-    /// Refuses a stanza because of the error that [`Self::take`] has returned for a token. That token and the rest of
-    /// the stanza must be read past.
+    /// Rejects the stanza after [`Self::take`] failed on `token`. The caller must skip that token and the rest of the
+    /// stanza.
     ///
     /// # Errors
-    /// The same error, if the stream must end instead. Only a limit is a reason to go on.
+    /// Returns `error` if the stream must be closed instead. Only limit violations are recoverable.
     #[cold]
     pub(super) fn refuse_for(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
         if error.condition != StreamCondition::PolicyViolation {
             return Err(error);
         }
-        // Other servers pass on whatever attributes their users give to a stanza.
+        // Remote servers relay any attributes their users put on a stanza, so the stanza's own start tag can exceed a
+        // limit.
         let is_head = matches!(self.target, Target::Undecided(_)) && self.limits.skipped_bytes > 0;
         if is_head && self.start(&tag::stanza_head(&token.bytes)?).is_err() {
             return Err(error);
@@ -133,13 +135,14 @@ impl Builder {
         self.refuse(error.text.clone().unwrap_or_default()).ok_or(error)
     }
 
-    /// Returns `None` unless the rest of the element may be read past: it is a stanza, and its header is known.
+    /// Builds the rejection frame, or returns `None` if the element cannot be skipped. Only a stanza whose header has
+    /// been parsed is skippable.
     fn refuse(&mut self, text: Cow<'static, str>) -> Option<Frame> {
         let error = StanzaError::with_text(Condition::PolicyViolation, text);
         (self.target == Target::Stanza && self.limits.skipped_bytes > 0).then(|| self.canonical.refuse(error))
     }
 
-    /// Whether no tag has been processed yet.
+    /// Returns `true` until the first tag has been processed.
     pub(super) fn is_fresh(&self) -> bool {
         self.nodes == 0
     }
@@ -161,6 +164,7 @@ impl Builder {
         let tag = Tag::parse(bytes, &self.limits, &mut attributes)?;
         self.limits.check_depth(self.open.len() + 1)?;
         self.count_node()?;
+
         let mark = self.scope.mark();
         let default = self.declare(&attributes)?;
         let ns = match tag.name.prefix() {
@@ -168,14 +172,15 @@ impl Builder {
             prefix => self.scope.resolve(prefix)?,
         };
         if ns == Ns::Stream && !self.may_begin_stream_element() {
-            return Err(fault::bad_format("a stream element must not be inside another element"));
+            return Err(fault::bad_format("stream elements must not be nested in other elements"));
         }
         if ns == Ns::Server && self.is_in_bosh_body() {
-            return Err(fault::invalid_namespace("the stream has another content namespace"));
+            return Err(fault::invalid_namespace("wrong content namespace for this stream"));
         }
         if ns == Ns::Xml {
-            return Err(fault::bad_prefix("the prefix xml is for attributes"));
+            return Err(fault::bad_prefix("the xml prefix is only allowed on attributes"));
         }
+
         self.scope.resolve_attributes(&mut attributes)?;
         self.count_namespace_bytes(ns, &attributes)?;
         let written = self.begin(tag.name.local(), ns, &attributes)?;
@@ -193,13 +198,14 @@ impl Builder {
         Ok(())
     }
 
-    /// Whether an element of the stream, such as its features, may begin here: outside of other elements, or directly in
-    /// BOSH's `<body/>` (XEP-0206 §3).
+    /// Returns whether a stream element such as `<stream:features/>` is allowed here: at the first level, or directly
+    /// inside a BOSH `<body/>` (XEP-0206 §3).
     fn may_begin_stream_element(&self) -> bool {
         self.open.is_empty() || self.is_in_bosh_body()
     }
 
-    /// Whether the next element is a payload of BOSH, and so a first-level element of a client's stream.
+    /// Returns whether the next element is a BOSH payload, which is logically a first-level element of the client's
+    /// stream.
     fn is_in_bosh_body(&self) -> bool {
         matches!(self.open.as_slice(), [body] if self.scope.uri(body.ns) == ns::BOSH.as_bytes())
     }
@@ -224,7 +230,7 @@ impl Builder {
         Ok(default)
     }
 
-    /// Passes the start tag to the stanza or tree.
+    /// Passes a start tag to the stanza builder or the tree builder. The first tag decides which one is used.
     fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<Written, StreamError> {
         if let Target::Undecided(content_ns) = self.target {
             self.target = match stanza_name(local, ns, content_ns)? {
@@ -259,7 +265,7 @@ impl Builder {
                 self.close();
                 Ok(())
             }
-            _ => Err(fault::not_well_formed("an end tag does not match")),
+            _ => Err(fault::not_well_formed("mismatched end tag")),
         }
     }
 
@@ -279,7 +285,7 @@ impl Builder {
 
     fn text(&mut self, bytes: &[u8], context: Context) -> Result<(), StreamError> {
         if self.open.is_empty() {
-            return Err(fault::not_well_formed("there is text outside of an element"));
+            return Err(fault::not_well_formed("unexpected text outside an element"));
         }
         self.count_node()?;
         if self.target == Target::Tree {
@@ -290,7 +296,7 @@ impl Builder {
     }
 
     fn count_namespace_bytes(&mut self, ns: Ns, attributes: &[Attribute<'_>]) -> Result<(), StreamError> {
-        // Elements in a stanza omit a namespace equal to the parent's. In a tree every element stores its own.
+        // Canonical XML omits inherited namespaces, whereas a tree stores a copy in every element.
         let is_inherited =
             self.target != Target::Tree && self.open.last().is_some_and(|parent| self.scope.is_same(parent.ns, ns));
         if is_inherited {
@@ -314,10 +320,10 @@ impl Builder {
         if self.target == Target::Tree {
             return Frame::Element(self.tree.finish());
         }
-        // Escaping makes a text up to six times as long. Usual stanzas grow only a little.
+        // Escaping can expand text sixfold, although typical stanzas barely grow.
         let bytes_max = self.limits.stanza_bytes + self.limits.stanza_bytes / 4;
         if self.canonical.len() + self.inherited_bytes > bytes_max {
-            let text = "a stanza is too large with its special characters escaped and its namespaces written out";
+            let text = "stanza is too large after escaping special characters and expanding namespaces";
             return self
                 .canonical
                 .refuse(StanzaError::with_text(Condition::PolicyViolation, text));
@@ -326,24 +332,24 @@ impl Builder {
     }
 }
 
-/// Kind of stanza for a first-level element; `None` for other elements (RFC 6120 §8, §4.9.3.24).
+/// Returns the stanza kind of a first-level element, or `None` if it is not a stanza (RFC 6120 §8, §4.9.3.24).
 fn stanza_name(local: &[u8], ns: Ns, content_ns: &'static str) -> Result<Option<Name>, StreamError> {
-    // COMPAT(components): some write `jabber:client` on their stanzas.
+    // COMPAT(components): some components send their stanzas in `jabber:client`.
     let is_content = matches!(
         (ns, content_ns),
         (Ns::Client, ns::CLIENT | ns::COMPONENT) | (Ns::Server, ns::SERVER | ns::COMPONENT)
     );
     match ns {
-        Ns::Stream if local == b"stream" => Err(fault::bad_format("a stream is open already")),
+        Ns::Stream if local == b"stream" => Err(fault::bad_format("stream is already open")),
         Ns::Client | Ns::Server if !is_content => {
-            Err(fault::invalid_namespace("the stream has another content namespace"))
+            Err(fault::invalid_namespace("wrong content namespace for this stream"))
         }
-        // XEP-0114 §3: the login of a component is in the content namespace.
+        // XEP-0114 §3: the component handshake is in the content namespace but is not a stanza.
         Ns::Client | Ns::Server if content_ns == ns::COMPONENT && local == b"handshake" => Ok(None),
         Ns::Client | Ns::Server => match Name::parse(local) {
             None => Err(StreamError::with_text(
                 StreamCondition::UnsupportedStanzaType,
-                "stanzas are message, presence and iq",
+                "stanza must be message, presence or iq",
             )),
             name => Ok(name),
         },

@@ -18,13 +18,13 @@ use crate::{
     stanza::{Children, Name},
 };
 
-/// Initial capacity; enough for most stanzas.
+/// Large enough for most stanzas.
 const FIRST_BYTES: usize = 384;
-/// Maximum size of a buffer that all children share. It stays in memory until the last of them is gone. So a filter that
-/// removes a large child would free nothing.
+/// Maximum size of a buffer shared by all children. A shared buffer lives until the last child is dropped, so filtering
+/// out a large child would otherwise free no memory.
 const SHARED_BYTES_MAX: usize = 1024;
 
-/// Builder for the stanza that is being read.
+/// Accumulates the header and canonical children of the stanza being parsed.
 #[derive(Default)]
 pub(super) struct Canonical {
     head: Head,
@@ -41,7 +41,7 @@ struct Span {
     ns_len: Option<u32>,
 }
 
-/// The element in which another one begins.
+/// The parent of the element being written.
 #[derive(Clone, Copy)]
 pub(super) struct Parent {
     pub(super) ns: Ns,
@@ -52,14 +52,14 @@ pub(super) struct Parent {
 /// A start tag in the output.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Written {
-    /// Start of the element's content.
+    /// Offset of the element's content.
     pub(super) content: u32,
-    /// Prefixes that it and the enclosing elements declare.
+    /// Number of prefixes declared by the element and its ancestors.
     prefixes: u32,
 }
 
 impl Canonical {
-    /// Sets the kind of stanza.
+    /// Starts a stanza of the given kind.
     pub(super) fn begin(&mut self, name: Name) {
         self.head.begin(name);
         self.out.reserve(FIRST_BYTES);
@@ -81,8 +81,8 @@ impl Canonical {
         Ok(Written::default())
     }
 
-    /// Writes the start tag of an element in the stanza. It declares each namespace that it uses, so it may exceed
-    /// `limits` although the input does not.
+    /// Writes the start tag of an element inside the stanza. The tag redeclares each namespace it uses, so it can
+    /// exceed `limits` even if the input did not.
     pub(super) fn start(
         &mut self,
         limits: &Limits,
@@ -100,6 +100,7 @@ impl Canonical {
         } else {
             Some(self.declare(b" xmlns='", scope.uri(ns))?)
         };
+
         let mut prefixes = Prefixes::default();
         let mut count = usize::from(ns_len.is_some());
         for attribute in attributes {
@@ -108,14 +109,16 @@ impl Canonical {
                 count += 1;
             }
         }
+
         let declared = prefixes.known.len();
         limits.check_attributes(count + declared)?;
         let in_scope = parent.written.prefixes as usize + declared;
         if declared > 0 {
             limits.check_namespaces(declared + usize::from(ns_len.is_some()))?;
-            // The header of the next stream may declare as many as any element.
+            // Leave room for the outgoing stream's header, which may declare as many prefixes as any other element.
             limits.check_scope(in_scope.saturating_add(limits.namespaces))?;
         }
+
         self.out.push(b'>');
         if parent.is_stanza {
             self.children.push(Span {
@@ -177,7 +180,7 @@ impl Canonical {
         Ok(())
     }
 
-    /// Writes text inside of a child. Text between children has no meaning (RFC 6120 §8.1) and is dropped.
+    /// Validates text and writes it if `is_kept`. Text between children is meaningless (RFC 6120 §8.1) and is dropped.
     pub(super) fn text(&mut self, raw: &[u8], context: Context, is_kept: bool) -> Result<(), StreamError> {
         if text::is_plain(raw) || text::is_canonical_text(text::utf_8(raw)?) {
             if is_kept {
@@ -192,7 +195,7 @@ impl Canonical {
         Ok(())
     }
 
-    /// Writes the end of the element whose content began at `content`.
+    /// Closes the element whose content starts at offset `content`, using a self-closing tag if it is empty.
     pub(super) fn end(&mut self, local: &[u8], content: usize, is_child: bool) {
         if self.out.len() == content {
             self.out.pop();
@@ -207,12 +210,12 @@ impl Canonical {
         }
     }
 
-    /// Size of the children so far, in bytes.
+    /// Returns the number of bytes written so far.
     pub(super) fn len(&self) -> usize {
         self.out.len()
     }
 
-    /// Returns the stanza without its children, and the error to answer it with.
+    /// Discards the children and returns the stanza's header with the error to bounce.
     pub(super) fn refuse(&mut self, error: StanzaError) -> Frame {
         let stanza = self.head.finish(Children::new());
         Frame::Malformed(Malformed { stanza, error })
@@ -240,7 +243,7 @@ impl Span {
     }
 }
 
-/// Makes children that share the bytes.
+/// Slices `bytes` into children without copying.
 fn share(bytes: Bytes, spans: &[Span]) -> Children {
     match spans {
         [only] => Children::from_iter([child(bytes, only)]),
@@ -255,14 +258,14 @@ fn child(bytes: Bytes, span: &Span) -> Child {
     Child::with_lengths(bytes, span.name_len, span.ns_len)
 }
 
-/// Prefixes for the namespaces of one element's attributes: `a`, `b`, …
+/// Assigns the prefixes `a`, `b`, … to the attribute namespaces on one element.
 #[derive(Default)]
 struct Prefixes {
     known: SmallVec<[Ns; 4]>,
 }
 
 impl Prefixes {
-    /// Prefix of a namespace, and whether it must be declared.
+    /// Returns the prefix for `ns` and whether it still needs to be declared.
     fn get(&mut self, scope: &Scope, ns: Ns) -> (Cow<'static, str>, bool) {
         match self.known.iter().position(|&known| scope.is_same(known, ns)) {
             Some(at) => (writer::prefix(at), false),

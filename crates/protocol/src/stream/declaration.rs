@@ -7,28 +7,29 @@ use super::{
 };
 use crate::StreamError;
 
-/// Checks a complete `<?xml …?>`. Anything else between `<?` and `?>` is a processing instruction.
+/// Validates a complete `<?xml …?>`. Any other `<?…?>` is rejected as a processing instruction.
 pub(super) fn check(bytes: &[u8]) -> Result<(), StreamError> {
     let inner = bytes
         .strip_prefix(b"<?")
         .and_then(|inner| inner.strip_suffix(b"?>"))
-        .ok_or_else(|| fault::not_well_formed("the XML declaration has no end"))?;
+        .ok_or_else(|| fault::not_well_formed("unterminated XML declaration"))?;
     if !matches!(inner.strip_prefix(b"xml"), Some(rest) if rest.first().is_none_or(|&byte| is_blank(byte))) {
         return Err(fault::restricted("processing instructions are not allowed"));
     }
-    // Except for the question marks, the syntax is that of a tag.
+    // Apart from the question marks, a declaration has the same syntax as a start tag.
     let tag = [b"<", inner, b">"].concat();
     let mut attributes = Attributes::new();
     let tag = Tag::parse(&tag, &Limits::before_authentication(), &mut attributes)?;
     if tag.is_empty {
-        return Err(fault::not_well_formed("the XML declaration is not valid"));
+        return Err(fault::not_well_formed("invalid XML declaration"));
     }
+
     let mut attributes = attributes
         .iter()
         .map(|attribute| (attribute.name.bytes(), attribute.raw))
         .peekable();
     if attributes.next() != Some((b"version", b"1.0")) {
-        return Err(fault::not_well_formed("streams are XML 1.0"));
+        return Err(fault::not_well_formed("XML version must be 1.0"));
     }
     if let Some((_, encoding)) = attributes.next_if(|(name, _)| *name == b"encoding")
         && !encoding.eq_ignore_ascii_case(b"utf-8")
@@ -38,7 +39,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), StreamError> {
     attributes.next_if(|attribute| matches!(attribute, (b"standalone", b"yes" | b"no")));
     match attributes.next() {
         None => Ok(()),
-        Some(_) => Err(fault::not_well_formed("the XML declaration is not valid")),
+        Some(_) => Err(fault::not_well_formed("invalid XML declaration")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Parsing of a single element: a WebSocket message (RFC 7395 §3.3), a stored stanza or the bytes of a child.
+//! Parsing of standalone elements, such as WebSocket messages (RFC 7395 §3.3), stored stanzas and serialized children.
 
 use super::{
     Frame, Limits,
@@ -10,14 +10,15 @@ use super::{
 };
 use crate::{Stanza, StreamError, ns};
 
-/// A stanza with fewer `<` and `=` exceeds no limit of [`is_too_complex`] by being rewritten or wrapped.
+/// A stanza with fewer `<` and `=` characters than this cannot trip [`is_too_complex`], even after being rewritten or
+/// wrapped.
 const HARMLESS_MARKS: usize = 48;
 
-/// Parses a single element. Returns a stanza if it is one in `content_ns`, otherwise a tree. A stanza that exceeds a limit
-/// is returned as [`Frame::Malformed`] if `limits` allow to skip bytes.
+/// Parses a standalone element, returning a stanza if it is one in `content_ns` and a tree otherwise. If `limits`
+/// allows skipping, a stanza that exceeds a limit is returned as [`Frame::Malformed`].
 ///
 /// # Errors
-/// If the text is not one well-formed element, or exceeds a limit otherwise.
+/// Fails if `xml` is not exactly one well-formed element, or if it exceeds a limit and cannot be skipped.
 pub fn document(xml: &[u8], content_ns: &'static str, limits: Limits) -> Result<Frame, StreamError> {
     parse_single(
         xml,
@@ -25,7 +26,7 @@ pub fn document(xml: &[u8], content_ns: &'static str, limits: Limits) -> Result<
     )
 }
 
-/// Parses a single element as on a client stream; the content namespace need not be declared.
+/// Parses a standalone element as if it were on a client stream, so it need not declare the content namespace.
 pub(crate) fn parse_stored(xml: &[u8], limits: Limits) -> Result<Frame, StreamError> {
     let namespaces = ParentNamespaces {
         default: ns::CLIENT.into(),
@@ -34,8 +35,10 @@ pub(crate) fn parse_stored(xml: &[u8], limits: Limits) -> Result<Frame, StreamEr
     parse_single(xml, Builder::for_stream(&namespaces, ns::CLIENT, limits))
 }
 
-/// Whether a stanza is nested more deeply than [`Limits::server`] allows, or has a tag that exceeds them. An accepted
-/// stanza can become so inside of another one (XEP-0297). Sizes do not count. Usual stanzas are not parsed for this.
+/// Returns whether a stanza exceeds the depth or per-tag limits of [`Limits::server`], ignoring its size.
+///
+/// This can happen when a stanza we accepted is wrapped in another (XEP-0297). Typical stanzas take a fast path that
+/// avoids reparsing.
 #[must_use]
 pub fn is_too_complex(stanza: &Stanza) -> bool {
     let children = stanza.children.iter();
@@ -57,7 +60,7 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
         let is_first = rest.len() == xml.len();
         let token = match scanner.next(&mut rest, bytes_max)? {
             Scanned::Token(token) => token,
-            Scanned::More => return Err(fault::not_well_formed("the element has no end")),
+            Scanned::More => return Err(fault::not_well_formed("unterminated element")),
             Scanned::TooLarge => return builder.refuse_too_large(),
         };
         match token.kind {
@@ -71,7 +74,7 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
         }
     }
     if !rest.iter().copied().all(is_blank) {
-        return Err(fault::not_well_formed("there is data after the element"));
+        return Err(fault::not_well_formed("trailing data after the element"));
     }
     Ok(builder.finish())
 }

@@ -1,4 +1,4 @@
-//! Constructors for the stream errors of the parser (RFC 6120 §4.9.3).
+//! Constructors for the parser's stream errors (RFC 6120 §4.9.3).
 
 use crate::{StreamCondition, StreamError};
 
@@ -7,7 +7,7 @@ pub(super) fn not_well_formed(text: &'static str) -> StreamError {
     StreamError::with_text(StreamCondition::NotWellFormed, text)
 }
 
-/// Restricted XML (RFC 6120 §11.1): comments, processing instructions, document types and custom entities.
+/// Creates the error for restricted XML (RFC 6120 §11.1): comments, processing instructions, DTDs and custom entities.
 #[cold]
 pub(super) fn restricted(text: &'static str) -> StreamError {
     StreamError::with_text(StreamCondition::RestrictedXml, text)
@@ -35,10 +35,10 @@ pub(super) fn policy(text: &'static str) -> StreamError {
 
 #[cold]
 pub(super) fn too_large() -> StreamError {
-    policy("the element is too large")
+    policy("element is too large")
 }
 
 #[cold]
 pub(super) fn encoding() -> StreamError {
-    StreamError::with_text(StreamCondition::UnsupportedEncoding, "streams are UTF-8")
+    StreamError::with_text(StreamCondition::UnsupportedEncoding, "stream must be encoded as UTF-8")
 }

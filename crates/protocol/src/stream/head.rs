@@ -10,12 +10,12 @@ use crate::{
     stanza::Name,
 };
 
-/// Longest id of a stanza in bytes. Generated ids have 8 to 64.
+/// Maximum length of a stanza ID. Generated IDs are typically 8 to 64 bytes long.
 pub const ID_BYTES: usize = 1023;
-/// Longest language tag in bytes (RFC 5646 §4.4.1 asks for 35). Longer ones are dropped.
+/// Maximum length of a language tag; longer tags are dropped. RFC 5646 §4.4.1 requires support for at least 35 bytes.
 pub const LANG_BYTES: usize = 64;
 
-/// Header of the stanza that is being read.
+/// Accumulates the header of the stanza being parsed.
 #[derive(Default)]
 pub(super) struct Head {
     kind: Option<Kind>,
@@ -24,6 +24,7 @@ pub(super) struct Head {
     id: Option<CompactString>,
     lang: Option<CompactString>,
     has_type: bool,
+    /// The first validation error encountered.
     error: Option<Box<StanzaError>>,
 }
 
@@ -34,7 +35,7 @@ impl Head {
         head
     }
 
-    /// Sets the kind of stanza.
+    /// Starts a stanza of the given kind, with a default type.
     pub(super) fn begin(&mut self, name: Name) {
         self.kind = Some(match name {
             Name::Message => Kind::Message(MessageType::Normal),
@@ -43,19 +44,19 @@ impl Head {
         });
     }
 
-    /// Processes an attribute without a prefix. Unknown ones are dropped.
+    /// Processes an unprefixed attribute. Unknown attributes are dropped.
     pub(super) fn set(&mut self, name: &[u8], value: &str) {
         match name {
             b"to" => self.to = self.address("to", value),
             b"from" => self.from = self.address("from", value),
-            b"id" if value.len() > ID_BYTES => self.set_error(Condition::PolicyViolation, "the id is too long"),
+            b"id" if value.len() > ID_BYTES => self.set_error(Condition::PolicyViolation, "stanza ID is too long"),
             b"id" => self.id = Some(value.into()),
             b"type" => self.set_type(value),
             _ => {}
         }
     }
 
-    /// Processes an attribute in the namespace `xml`.
+    /// Processes an `xml:` attribute. Only `xml:lang` is kept.
     pub(super) fn set_xml(&mut self, local: &[u8], value: &str) {
         if local == b"lang" {
             self.lang = language(value).map(Into::into);
@@ -66,7 +67,7 @@ impl Head {
         match value.parse() {
             Ok(jid) => Some(jid),
             Err(reason) => {
-                self.set_error(Condition::JidMalformed, format!("'{name}' is not a JID: {reason}"));
+                self.set_error(Condition::JidMalformed, format!("invalid JID in '{name}': {reason}"));
                 None
             }
         }
@@ -79,11 +80,11 @@ impl Head {
             Some(Kind::Message(kind)) => *kind = MessageType::parse(Some(value)),
             Some(Kind::Presence(kind)) => match PresenceType::parse(Some(value)) {
                 Some(known) => *kind = known,
-                None => self.set_error(Condition::BadRequest, "presence has no such type"),
+                None => self.set_error(Condition::BadRequest, "unknown presence type"),
             },
             Some(Kind::Iq(kind)) => match IqType::parse(Some(value)) {
                 Some(known) => *kind = known,
-                None => self.set_error(Condition::BadRequest, "an iq is get, set, result or error"),
+                None => self.set_error(Condition::BadRequest, "IQ type must be get, set, result or error"),
             },
         }
     }
@@ -93,26 +94,27 @@ impl Head {
             .get_or_insert_with(|| Box::new(StanzaError::with_text(condition, text)));
     }
 
-    /// Returns the first error of the stanza, given its number of children (RFC 6120 §8.2.3).
+    /// Applies the IQ rules (RFC 6120 §8.2.3) given the number of `children`, then returns the header's first error, if
+    /// any.
     pub(super) fn check(&mut self, children: usize) -> Option<StanzaError> {
         if let Some(Kind::Iq(kind)) = self.kind {
             if !self.has_type {
-                self.set_error(Condition::BadRequest, "an iq needs a type");
+                self.set_error(Condition::BadRequest, "IQ must have a type");
             }
             if self.id.is_none() {
-                self.set_error(Condition::BadRequest, "an iq needs an id");
+                self.set_error(Condition::BadRequest, "IQ must have an ID");
             }
             if kind.is_request() && children != 1 {
-                self.set_error(Condition::BadRequest, "a request has exactly one child");
+                self.set_error(Condition::BadRequest, "IQ request must have exactly one child");
             }
         }
         self.error.take().map(|error| *error)
     }
 
-    /// Returns the stanza.
+    /// Assembles a stanza from this header and `children`.
     pub(super) fn finish(&mut self, children: Children) -> Stanza {
         Stanza {
-            kind: self.kind.expect("a stanza has a name"),
+            kind: self.kind.expect("`begin` sets the stanza kind"),
             to: self.to.take(),
             from: self.from.take(),
             id: self.id.take(),
@@ -122,7 +124,7 @@ impl Head {
     }
 }
 
-/// Converts an element to a stanza; `None` if it is not a stanza in a content namespace.
+/// Converts an element to a stanza. Returns `None` unless it is a message, presence or IQ in a content namespace.
 pub(crate) fn stanza_from_element(element: &Element) -> Option<Result<Stanza, Malformed>> {
     if element.ns != ns::CLIENT && element.ns != ns::SERVER {
         return None;

@@ -3,23 +3,23 @@
 use super::head::language;
 use crate::{Element, ns};
 
-/// Attributes of a received `<stream:stream>`. Its namespaces have been checked, these values have not.
+/// The attributes of a `<stream:stream>` tag. The tokenizer validates the tag's namespaces, but not these values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StreamHeader {
-    /// Requested domain.
+    /// The domain the stream is addressed to.
     pub to: Option<String>,
-    /// Claimed sender.
+    /// The sender's claimed, unverified identity.
     pub from: Option<String>,
-    /// Stream id, set by the responding side.
+    /// The stream ID, assigned by the receiving entity.
     pub id: Option<String>,
-    /// Value of `version`, not parsed.
+    /// The raw `version` attribute.
     pub version: Option<String>,
-    /// Value of `xml:lang`, if it is a language tag.
+    /// The `xml:lang` attribute, if it looks like a language tag.
     pub lang: Option<String>,
 }
 
 impl StreamHeader {
-    /// Reads the attributes of `<open/>`, the header of a stream over WebSocket (RFC 7395 §3.4).
+    /// Parses `<open/>`, the WebSocket equivalent of a stream header (RFC 7395 §3.4).
     #[must_use]
     pub fn from_open(open: &Element) -> Self {
         let attribute = |name| open.get(name).map(str::to_owned);
@@ -32,7 +32,7 @@ impl StreamHeader {
         }
     }
 
-    /// Returns `<open/>`.
+    /// Builds the `<open/>` element for a WebSocket stream.
     #[must_use]
     pub fn to_open(&self) -> Element {
         Element::new("open", ns::FRAMING)

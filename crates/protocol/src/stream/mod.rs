@@ -1,17 +1,16 @@
-//! Streams as data: bytes become [`Frame`]s, and stanzas and elements become bytes (RFC 6120 §4, §11).
+//! XML stream parsing and serialization (RFC 6120 §4, §11): decodes bytes into [`Frame`]s, and encodes stanzas and
+//! elements as bytes.
 //!
-//! | step | module |
-//! |---|---|
-//! | find the ends of tags and texts, over chunk borders | `token` |
-//! | parse one token strictly | `tag`, `name`, `text` |
-//! | check tags, attributes and namespaces together | `builder`, `scope` |
-//! | write children of stanzas, or build a tree | `canonical`, `tree` |
-//! | return frames | `tokenizer` |
-//! | read past a stanza that exceeds a limit | `skipper` |
-//! | read large documents element by element | `reader` |
+//! Input is never forwarded verbatim. It is always re-serialized from the parsed values, so a downstream parser cannot
+//! interpret it differently than we did.
 //!
-//! Input of a peer is never forwarded as it was written. This crate writes it again from the parsed values, so that two
-//! parsers in a row cannot understand it differently.
+//! - `token` finds token boundaries, even across input chunks.
+//! - `tag`, `name` and `text` strictly parse individual tokens.
+//! - `builder` and `scope` validate nesting, attributes and namespaces.
+//! - `canonical` serializes stanza children, and `tree` builds element trees.
+//! - `tokenizer` drives the steps above and yields frames.
+//! - `skipper` discards the rest of a stanza that exceeds a limit.
+//! - `reader` reads large documents one element at a time.
 
 mod builder;
 mod canonical;

@@ -1,9 +1,9 @@
-//! Names of elements and attributes (XML 1.0 §2.3, Namespaces in XML §3 and §4).
+//! Element and attribute names (XML 1.0 §2.3, Namespaces in XML §3 and §4).
 
 use super::fault;
 use crate::StreamError;
 
-/// A name with at most one colon, which is neither its first nor its last character.
+/// A qualified name: either `local` or `prefix:local`, with no empty parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct QName<'a> {
     whole: &'a [u8],
@@ -12,12 +12,13 @@ pub(super) struct QName<'a> {
 }
 
 impl<'a> QName<'a> {
-    /// Parses the name at the start of a UTF-8 text, up to the first byte that cannot be in a name.
+    /// Parses the name at the start of `text`, stopping at the first byte that is not a name character. `text` must be
+    /// valid UTF-8.
     pub(super) fn at_start(text: &'a [u8]) -> Result<Self, StreamError> {
-        Self::scan(text).ok_or_else(|| fault::not_well_formed("a name is missing or not allowed"))
+        Self::scan(text).ok_or_else(|| fault::not_well_formed("missing or invalid name"))
     }
 
-    /// Parses a text that contains only a name.
+    /// Parses `text`, which must consist of exactly one name.
     #[cfg(test)]
     pub(super) fn new(text: &'a str) -> Option<Self> {
         Self::scan(text.as_bytes()).filter(|name| name.whole.len() == text.len())
@@ -39,6 +40,7 @@ impl<'a> QName<'a> {
             }
             union |= class;
         }
+
         let whole = &text[..end];
         let local = if colon > 0 { colon + 1 } else { 0 };
         let starts = |at: usize| {
@@ -52,12 +54,12 @@ impl<'a> QName<'a> {
         is_name.then_some(Self { whole, prefix: colon })
     }
 
-    /// The whole name as written.
+    /// Returns the qualified name as it appeared in the input.
     pub(super) fn bytes(&self) -> &'a [u8] {
         self.whole
     }
 
-    /// Prefix without the colon; empty if there is none.
+    /// Returns the prefix without the colon, or an empty slice if there is none.
     pub(super) fn prefix(&self) -> &'a [u8] {
         &self.whole[..self.prefix]
     }
@@ -71,11 +73,11 @@ impl<'a> QName<'a> {
     }
 }
 
-/// Class of bytes that may begin a name.
+/// Flags bytes that can start a name.
 const START: u8 = 1;
-/// Class of bytes that may be in a name.
+/// Flags bytes that can appear in a name.
 const INSIDE: u8 = 2;
-/// Class of non-ASCII bytes, which must be checked as characters.
+/// Flags bytes that must be decoded and validated as characters.
 const WIDE: u8 = 4;
 
 static CLASSES: [u8; 256] = classes();
@@ -97,7 +99,7 @@ const fn classes() -> [u8; 256] {
     }
 }
 
-/// Checks a part of a name that has non-ASCII characters.
+/// Validates a prefix or local name that may contain non-ASCII characters.
 fn is_wide_name(part: &[u8]) -> bool {
     let Ok(part) = std::str::from_utf8(part) else {
         return false;
@@ -106,8 +108,8 @@ fn is_wide_name(part: &[u8]) -> bool {
     characters.next().is_none_or(is_start) && characters.all(is_inside)
 }
 
-/// XML 1.0 production 4, without the colon and without compatibility forms from U+FDF0 on. Some parsers, such as rxml,
-/// refuse those, and would end the recipient's stream.
+/// Matches `NameStartChar` (XML 1.0 production 4), except for the colon and the compatibility forms starting at U+FDF0.
+/// Some parsers, such as rxml, reject those forms, so forwarding them could terminate the recipient's stream.
 fn is_start(character: char) -> bool {
     matches!(character,
         'a'..='z' | 'A'..='Z' | '_'
@@ -117,7 +119,7 @@ fn is_start(character: char) -> bool {
         | '\u{10000}'..='\u{effff}')
 }
 
-/// XML 1.0 production 4a, without the colon.
+/// Matches `NameChar` (XML 1.0 production 4a), except for the colon.
 fn is_inside(character: char) -> bool {
     is_start(character)
         || matches!(character,

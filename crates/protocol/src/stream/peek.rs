@@ -8,7 +8,7 @@ use super::{
     text::{self, Context},
 };
 
-/// Text of an element that contains only text; `None` if it has child elements.
+/// Returns the content of a text-only element, or `None` if it has child elements.
 pub(crate) fn plain_content(canonical: &[u8]) -> Option<Cow<'_, str>> {
     let xml = std::str::from_utf8(canonical).ok()?;
     // Attribute values in canonical XML have no unescaped `>`.
@@ -23,7 +23,7 @@ pub(crate) fn plain_content(canonical: &[u8]) -> Option<Cow<'_, str>> {
     text::decode(content.as_bytes(), Context::Text).ok()
 }
 
-/// Value of an attribute of the outermost element.
+/// Returns the value of the attribute `name` on the outermost element.
 pub(crate) fn first_attribute(canonical: &[u8], name: &str) -> Option<String> {
     let end = memchr::memchr(b'>', canonical)?;
     let mut attributes = Attributes::new();

@@ -1,4 +1,5 @@
-//! Reader for documents that are too large for one tree. It returns the elements inside of containers one by one.
+//! A streaming reader for documents that are too large to parse into one tree. It descends into caller-selected
+//! container elements and yields their children one at a time.
 
 use std::borrow::Cow;
 
@@ -13,10 +14,10 @@ use super::{
 };
 use crate::{Element, StreamError};
 
-/// Part of a document.
+/// An event produced by a `DocumentReader`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DocumentPart {
-    /// Start of a container: the element with its attributes. Its content follows.
+    /// The start tag of a container, with its attributes. Its children follow as separate parts.
     Start(Element),
     /// An element with all its content.
     Element(Element),
@@ -24,13 +25,13 @@ pub enum DocumentPart {
     End,
 }
 
-/// Resumable parser for a document from any source, with the same rules as for streams. It needs memory only for the
-/// largest element that is not a container.
+/// An incremental parser for untrusted documents that applies the same rules as the stream parser. Memory use is
+/// bounded by the largest non-container element.
 pub struct DocumentReader {
     limits: Limits,
     is_container: fn(&Element) -> bool,
     scanner: Scanner,
-    /// Whether the XML declaration or the root element has begun.
+    /// Whether the XML declaration or the root's start tag has been seen.
     has_begun: bool,
     has_root: bool,
     /// Open containers, outermost first.
@@ -38,26 +39,27 @@ pub struct DocumentReader {
     partial: Option<Box<Partial>>,
 }
 
-/// An element whose content is returned in parts.
+/// An open element whose children are yielded individually.
 struct Container {
-    /// Name as written, for the end tag.
+    /// Qualified name, for matching the end tag.
     name: Vec<u8>,
-    /// Namespaces declared by it and by its parents.
+    /// Namespaces declared by the container and its ancestors.
     namespaces: ParentNamespaces,
 }
 
 /// An incomplete element.
 struct Partial {
     builder: Builder,
-    /// Bytes so far.
+    /// Bytes consumed so far.
     used: usize,
 }
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 impl DocumentReader {
-    /// Creates a reader. `is_container` gets the start of an element and decides whether its content is returned in
-    /// parts. The limits apply to each other element, and their depth also to containers.
+    /// Creates a reader that calls `is_container` on an element's start tag to decide whether to descend into it.
+    ///
+    /// `limits` applies to each non-container element separately. The depth limit also applies to nested containers.
     #[must_use]
     pub fn new(limits: Limits, is_container: fn(&Element) -> bool) -> Self {
         Self {
@@ -71,16 +73,17 @@ impl DocumentReader {
         }
     }
 
-    /// Whether the root element has ended.
+    /// Returns whether the root element has been closed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.has_root && self.containers.is_empty() && self.partial.is_none()
     }
 
-    /// Returns the next part from the start of `input`. `None`: all of `input` was consumed and more is needed.
+    /// Parses the next part and advances `input` past it. Returns `None` if `input` is exhausted and more data is
+    /// needed.
     ///
     /// # Errors
-    /// If the document is not well-formed, or exceeds a limit. The reader cannot be used any more.
+    /// Fails if the document is not well-formed or exceeds a limit. The reader must not be used after an error.
     pub fn next(&mut self, input: &mut &[u8]) -> Result<Option<DocumentPart>, StreamError> {
         loop {
             let used = self.partial.as_ref().map_or(0, |partial| partial.used);
@@ -120,13 +123,15 @@ impl DocumentReader {
 
     fn start(&mut self, token: &Token<'_>) -> Result<Option<DocumentPart>, StreamError> {
         if self.is_complete() {
-            return Err(fault::not_well_formed("there is data after the root element"));
+            return Err(fault::not_well_formed("trailing data after the root element"));
         }
         (self.has_begun, self.has_root) = (true, true);
+
         let mut builder = self.builder();
         if builder.take(token)? {
             return Ok(Some(DocumentPart::Element(finish(&mut builder))));
         }
+
         let head = self.head(token)?;
         if (self.is_container)(&head) {
             self.limits.check_depth(self.containers.len() + 1)?;
@@ -134,12 +139,13 @@ impl DocumentReader {
             self.containers.push(container);
             return Ok(Some(DocumentPart::Start(head)));
         }
+
         let used = token.bytes.len();
         self.partial = Some(Box::new(Partial { builder, used }));
         Ok(None)
     }
 
-    /// The element of a start tag, without its content.
+    /// Parses a start tag as if it were an empty element.
     fn head(&self, token: &Token<'_>) -> Result<Element, StreamError> {
         let tag = token.bytes.strip_suffix(b">").unwrap_or_default();
         let mut builder = self.builder();
@@ -173,20 +179,20 @@ impl DocumentReader {
     fn end(&mut self, token: &Token<'_>) -> Result<DocumentPart, StreamError> {
         match self.containers.pop() {
             Some(container) if container.name == tag::end_name(&token.bytes) => Ok(DocumentPart::End),
-            _ => Err(fault::not_well_formed("an end tag does not match")),
+            _ => Err(fault::not_well_formed("mismatched end tag")),
         }
     }
 
-    /// Text inside of containers is ignored. Outside of the root element, only white space is allowed.
+    /// Rejects anything but whitespace outside the root element. Text directly inside a container is ignored.
     fn check_text(&self, bytes: &[u8]) -> Result<(), StreamError> {
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
         if self.containers.is_empty() && !bytes.iter().copied().all(text::is_blank) {
-            return Err(fault::not_well_formed("this is not XML"));
+            return Err(fault::not_well_formed("input is not XML"));
         }
         Ok(())
     }
 
-    /// Builder for an element at the present position.
+    /// Creates a builder that inherits the namespaces currently in scope.
     fn builder(&self) -> Builder {
         let none = ParentNamespaces::default();
         Builder::for_tree(self.namespaces().unwrap_or(&none), self.limits)
@@ -200,7 +206,7 @@ impl DocumentReader {
 fn finish(builder: &mut Builder) -> Element {
     match builder.finish() {
         Frame::Element(element) => element,
-        _ => unreachable!("a builder for trees returns trees"),
+        _ => unreachable!("tree builders only produce elements"),
     }
 }
 
@@ -210,8 +216,8 @@ mod tests {
     use super::*;
     use crate::StreamCondition;
 
-    /// Reads a document in chunks. Elements `x` are containers. Returns the parts, and the error or whether the document
-    /// was complete.
+    /// Reads `xml` in chunks of `chunk` bytes, treating `<x/>` as a container. Returns the parts, along with either the
+    /// error or whether the document was complete.
     fn read(xml: &str, chunk: usize) -> (Vec<String>, Result<bool, StreamCondition>) {
         let limits = Limits {
             stanza_bytes: 100,
@@ -242,8 +248,8 @@ mod tests {
     fn check(xml: &str, parts: &[&str], end: Result<bool, StreamCondition>) {
         for chunk in [1, 7, xml.len().max(1)] {
             let (found, found_end) = read(xml, chunk);
-            assert_eq!(found, parts, "{xml} by {chunk}");
-            assert_eq!(found_end, end, "{xml} by {chunk}");
+            assert_eq!(found, parts, "{xml} with chunk size {chunk}");
+            assert_eq!(found_end, end, "{xml} with chunk size {chunk}");
         }
     }
 
@@ -279,7 +285,7 @@ mod tests {
         check("<x><!-- -->", &["start <x/>"], Err(RestrictedXml));
         check("<x><?xml version='1.0'?>", &["start <x/>"], Err(RestrictedXml));
         check("<!DOCTYPE x><x>", &[], Err(RestrictedXml));
-        // Only single elements are limited in size.
+        // The size limit applies to each element, not to the whole document.
         let part = format!("<a>{}</a>", "t".repeat(60));
         check(
             &format!("<x>{part}{part}</x>"),

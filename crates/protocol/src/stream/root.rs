@@ -11,15 +11,16 @@ use super::{
 };
 use crate::{StreamError, ns};
 
-/// Data of the root element that is needed as long as the stream is open.
+/// State from the stream header that is retained for the lifetime of the stream.
 pub(super) struct Root {
-    /// Name of the root as written, for the closing tag.
+    /// Qualified name, for matching the closing tag.
     pub(super) name: CompactString,
     /// Namespaces declared by the root.
     pub(super) namespaces: ParentNamespaces,
 }
 
 impl Root {
+    /// Parses and validates the stream's opening tag.
     pub(super) fn open(bytes: &[u8], content_ns: &str, limits: &Limits) -> Result<(Self, StreamHeader), StreamError> {
         let mut attributes = Attributes::new();
         let tag = Tag::parse(bytes, limits, &mut attributes)?;
@@ -27,7 +28,7 @@ impl Root {
         Scope::with_parent(&namespaces).0.resolve_attributes(&mut attributes)?;
         check_names(&tag, &namespaces, content_ns)?;
         if tag.is_empty {
-            return Err(fault::bad_format("the stream ends with its header"));
+            return Err(fault::bad_format("stream header must not be self-closing"));
         }
         let root = Self {
             name: text::utf_8(tag.name.bytes())?.into(),
@@ -50,7 +51,7 @@ fn declarations(tag: &Tag<'_>, attributes: &[Attribute<'_>], limits: &Limits) ->
         let uri = attribute.value()?;
         limits.check_name(uri.len())?;
         if !prefix.is_empty() && tag.name.prefix() == prefix && uri != ns::STREAM {
-            return Err(fault::invalid_namespace("the stream has another namespace"));
+            return Err(fault::invalid_namespace("invalid stream namespace"));
         }
         scope.declare(prefix, uri.as_bytes())?;
         if prefix.is_empty() {
@@ -62,8 +63,10 @@ fn declarations(tag: &Tag<'_>, attributes: &[Attribute<'_>], limits: &Limits) ->
     Ok(namespaces)
 }
 
-/// Checks that the root is `stream` in its namespace. If it has a prefix, the default namespace must be the content
-/// namespace. Without a prefix, each stanza declares the content namespace itself (RFC 6120 §4.8.5).
+/// Checks that the root element is `stream` in the streams namespace.
+///
+/// If the root is prefixed, the default namespace must be the content namespace. Otherwise, each stanza declares the
+/// content namespace itself (RFC 6120 §4.8.5).
 fn check_names(tag: &Tag<'_>, namespaces: &ParentNamespaces, content_ns: &str) -> Result<(), StreamError> {
     let ns = match tag.name.prefix() {
         [] => namespaces.default.as_str(),
@@ -72,16 +75,16 @@ fn check_names(tag: &Tag<'_>, namespaces: &ParentNamespaces, content_ns: &str) -
             .iter()
             .find(|(known, _)| known.as_bytes() == prefix)
             .map(|(_, uri)| uri.as_str())
-            .ok_or_else(|| fault::bad_prefix("the prefix of the stream is not declared"))?,
+            .ok_or_else(|| fault::bad_prefix("undeclared stream prefix"))?,
     };
     if tag.name.local() != b"stream" {
-        return Err(fault::bad_format("a stream begins with its header"));
+        return Err(fault::bad_format("expected a stream header"));
     }
     if ns != ns::STREAM {
-        return Err(fault::invalid_namespace("the stream has another namespace"));
+        return Err(fault::invalid_namespace("invalid stream namespace"));
     }
     if !tag.name.prefix().is_empty() && namespaces.default != content_ns {
-        return Err(fault::invalid_namespace("the stream has another content namespace"));
+        return Err(fault::invalid_namespace("wrong content namespace for this stream"));
     }
     Ok(())
 }

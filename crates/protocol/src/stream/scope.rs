@@ -13,8 +13,10 @@ const COMPONENT: &[u8] = ns::COMPONENT.as_bytes();
 const STREAM: &[u8] = ns::STREAM.as_bytes();
 const XML: &[u8] = ns::XML.as_bytes();
 
-/// A namespace. `Client` and `Server` count as the same: stanza content has the same meaning in `jabber:client` and
-/// `jabber:server`. `Server` is also the namespace of streams of components, `jabber:component:accept`.
+/// An interned namespace.
+///
+/// `Client` and `Server` are treated as equivalent, because stanza content means the same in `jabber:client` and
+/// `jabber:server`. `Server` also covers `jabber:component:accept`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ns {
     None,
@@ -22,7 +24,7 @@ pub(super) enum Ns {
     Server,
     Stream,
     Xml,
-    /// Any other namespace, stored in the scope's text.
+    /// Any other namespace, as a range within `Scope::text`.
     Other {
         start: u32,
         len: u32,
@@ -39,6 +41,7 @@ struct Binding {
 /// Namespace declarations in scope, innermost last.
 #[derive(Default)]
 pub(super) struct Scope {
+    /// Backing storage for prefixes and URIs.
     text: SmallVec<[u8; 256]>,
     bindings: SmallVec<[Binding; 6]>,
 }
@@ -50,24 +53,24 @@ pub(super) struct Mark {
     bindings: u32,
 }
 
-/// Namespaces declared outside of an element, by the stream's root or by a parent.
+/// Namespaces that an element inherits from the stream root or its parent.
 #[derive(Debug, Default, Clone)]
 pub(super) struct ParentNamespaces {
-    /// Default namespace; empty for none.
+    /// The default namespace, or empty if there is none.
     pub(super) default: CompactString,
-    /// Prefixes with their namespaces.
+    /// `(prefix, URI)` pairs.
     pub(super) prefixes: Vec<(CompactString, CompactString)>,
 }
 
 impl Scope {
-    /// Creates a scope with these declarations. Also returns the default namespace.
+    /// Creates a scope from inherited declarations, and returns it along with the default namespace.
     pub(super) fn with_parent(namespaces: &ParentNamespaces) -> (Self, Ns) {
         let mut scope = Self::default();
         let default = scope.add_parent(namespaces);
         (scope, default)
     }
 
-    /// Adds these declarations and returns the default namespace.
+    /// Adds inherited declarations and returns the default namespace.
     pub(super) fn add_parent(&mut self, namespaces: &ParentNamespaces) -> Ns {
         for (prefix, uri) in &namespaces.prefixes {
             let ns = self.intern(uri.as_bytes());
@@ -88,7 +91,8 @@ impl Scope {
         self.bindings.truncate(mark.bindings as usize);
     }
 
-    /// Declares a prefix. For an empty prefix, returns the new default namespace, which the caller keeps.
+    /// Binds `prefix` to `uri`. If `prefix` is empty, returns the new default namespace for the caller to track
+    /// instead.
     pub(super) fn declare(&mut self, prefix: &[u8], uri: &[u8]) -> Result<Option<Ns>, StreamError> {
         check(prefix, uri)?;
         let ns = self.intern(uri);
@@ -99,12 +103,11 @@ impl Scope {
         Ok(None)
     }
 
-    /// Number of declared prefixes.
     pub(super) fn prefixes(&self) -> usize {
         self.bindings.len()
     }
 
-    /// Namespace of a prefix.
+    /// Looks up the innermost binding for `prefix`.
     pub(super) fn resolve(&self, prefix: &[u8]) -> Result<Ns, StreamError> {
         if prefix == b"xml" {
             return Ok(Ns::Xml);
@@ -114,10 +117,10 @@ impl Scope {
             .rev()
             .find(|binding| self.slice(binding.prefix_start, binding.prefix_len) == prefix)
             .map(|binding| binding.ns)
-            .ok_or_else(|| fault::bad_prefix("a prefix is not declared"))
+            .ok_or_else(|| fault::bad_prefix("undeclared namespace prefix"))
     }
 
-    /// Sets the namespaces of attributes and checks that no attribute occurs twice.
+    /// Resolves the prefixes of `attributes`, rejecting any two that expand to the same name.
     pub(super) fn resolve_attributes(&self, attributes: &mut [Attribute<'_>]) -> Result<(), StreamError> {
         for at in 0..attributes.len() {
             let (before, rest) = attributes.split_at_mut(at);
@@ -128,19 +131,19 @@ impl Scope {
             }
             attribute.ns = self.resolve(prefix)?;
             if attribute.ns == Ns::Stream {
-                return Err(fault::bad_format("an attribute is in the namespace of the stream"));
+                return Err(fault::bad_format("attributes must not be in the stream namespace"));
             }
             let is_same = |other: &Attribute<'_>| {
                 other.name.local() == attribute.name.local() && self.is_same(other.ns, attribute.ns)
             };
             if before.iter().any(is_same) {
-                return Err(fault::not_well_formed("an attribute is given twice"));
+                return Err(fault::not_well_formed("duplicate attribute"));
             }
         }
         Ok(())
     }
 
-    /// URI of a namespace; `jabber:client` for both content namespaces.
+    /// Returns the URI for `ns`, normalizing content namespaces to `jabber:client`.
     pub(super) fn uri(&self, ns: Ns) -> &[u8] {
         match ns {
             Ns::None => b"",
@@ -151,7 +154,7 @@ impl Scope {
         }
     }
 
-    /// Whether two namespaces are equal; the content namespaces are.
+    /// Compares two namespaces, treating all content namespaces as equal.
     pub(super) fn is_same(&self, one: Ns, other: Ns) -> bool {
         match (one, other) {
             (Ns::Client | Ns::Server, Ns::Client | Ns::Server) => true,
@@ -196,12 +199,13 @@ impl Scope {
     }
 }
 
-/// Converts a position or length within one element.
+/// Narrows an offset or length within a single element.
 pub(super) fn to_u32(len: usize) -> u32 {
-    u32::try_from(len).expect("an element has less than 4 GiB")
+    u32::try_from(len).expect("element is smaller than 4 GiB")
 }
 
-/// Checks a declaration (Namespaces in XML §3). `stream` must keep its usual meaning, which XMPP software expects.
+/// Validates a declaration (Namespaces in XML §3). We also forbid rebinding the `stream` prefix, because XMPP software
+/// relies on its conventional meaning.
 fn check(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
     let wrong = match (prefix, uri) {
         (b"xml", XML) | (b"stream", STREAM) => false,
@@ -210,7 +214,7 @@ fn check(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
         _ => false,
     };
     if wrong {
-        return Err(fault::bad_prefix("this prefix or namespace must not be declared"));
+        return Err(fault::bad_prefix("forbidden prefix or namespace declaration"));
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! Reads past the rest of a stanza that exceeds a limit, without storing it.
+//! Skips the rest of a stanza that exceeds a limit, without buffering it.
 //!
-//! Nothing of the rest is used, so it is not checked either: only its tags are counted, to find the end of the stanza.
+//! The skipped bytes are never used, so they are not validated. We only track the nesting depth to find where the
+//! stanza ends.
 
 use smallvec::SmallVec;
 
@@ -10,23 +11,25 @@ use super::{
 };
 use crate::StreamError;
 
-/// Bytes that may still belong to the end of a token: of `]]>` and of `/>`.
+/// Number of trailing bytes retained to recognize `]]>` and `/>` across chunk boundaries.
 const TAIL_BYTES: usize = 2;
 
-/// A stanza whose end is searched.
+/// Scans for the end of a rejected stanza.
 pub(super) struct Skipper {
-    /// Number of open elements, the stanza included.
+    /// Number of open elements, including the stanza itself.
     depth: usize,
-    /// Bytes that may still be read past.
+    /// How many more bytes may be skipped.
     bytes_left: usize,
     search: Search,
-    /// First bytes of the current token until its kind is known, then its last ones.
+    /// The current token's leading bytes until its kind is known, and its trailing bytes after that.
     seen: SmallVec<[u8; 16]>,
 }
 
 impl Skipper {
-    /// Reads past `bytes_max` bytes at most. `depth` is the number of open elements, and `begun` the part of the current
-    /// token that was read already. With no open element, `begun` is the stanza's own start tag.
+    /// Creates a skipper that discards at most `bytes_max` bytes.
+    ///
+    /// `depth` is the number of open elements, and `begun` is the part of the current token that has already been read.
+    /// If `depth` is 0, `begun` is the stanza's own start tag.
     pub(super) fn new(depth: usize, bytes_max: usize, mut begun: &[u8]) -> Result<Self, StreamError> {
         let mut skipper = Self {
             depth,
@@ -42,10 +45,10 @@ impl Skipper {
         Ok(skipper)
     }
 
-    /// Reads past the input, up to the end of the stanza. Returns whether the end was there.
+    /// Discards `input` up to the end of the stanza, and returns whether the end was reached.
     ///
     /// # Errors
-    /// If the stanza does not end within the maximum, or has something that ends every stream.
+    /// Fails if the stanza exceeds the skip limit or contains something that is always fatal, such as restricted XML.
     pub(super) fn skip(&mut self, input: &mut &[u8]) -> Result<bool, StreamError> {
         self.advance(input)?;
         if self.depth > 0 && self.bytes_left == 0 {
@@ -67,7 +70,7 @@ impl Skipper {
         Ok(())
     }
 
-    /// Reads up to the end of the current token or of the window.
+    /// Advances to the end of the current token or the end of `window`, whichever comes first.
     fn step(&mut self, window: &mut &[u8]) -> Result<(), StreamError> {
         if matches!(self.search, Search::Kind) {
             self.seen.push(window[0]);
@@ -96,7 +99,7 @@ impl Skipper {
         }
     }
 
-    /// Counts a complete token.
+    /// Adjusts the nesting depth after a complete token.
     fn count(&mut self, kind: TokenKind) -> Result<(), StreamError> {
         match kind {
             TokenKind::Start if self.seen.ends_with(b"/>") => {}

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::StreamError;
 
-/// A start tag, or the tag of an empty element.
+/// A start tag or an empty-element tag.
 pub(super) struct Tag<'a> {
     pub(super) name: QName<'a>,
     pub(super) is_empty: bool,
@@ -20,20 +20,20 @@ pub(super) struct Tag<'a> {
 
 pub(super) type Attributes<'a> = SmallVec<[Attribute<'a>; 8]>;
 
-/// An attribute as it was written.
+/// An attribute borrowed from the input, with its value not yet decoded.
 #[derive(Clone, Copy)]
 pub(super) struct Attribute<'a> {
     pub(super) name: QName<'a>,
     /// Text between the quotes, in UTF-8.
     pub(super) raw: &'a [u8],
-    /// Whether `raw` is the value itself and can be copied to canonical XML.
+    /// Whether `raw` needs no decoding and can be copied verbatim into canonical XML.
     pub(super) is_plain: bool,
-    /// Namespace of the prefix; set after the element's declarations are processed.
+    /// The resolved namespace, filled in once the element's declarations have been processed.
     pub(super) ns: Ns,
 }
 
 impl<'a> Attribute<'a> {
-    /// Prefix declared by this attribute, empty for the default namespace; `None` if it is not a declaration.
+    /// If this attribute is a namespace declaration, returns the prefix it declares (empty for the default namespace).
     pub(super) fn declared_prefix(&self) -> Option<&'a [u8]> {
         match self.name.bytes().strip_prefix(b"xmlns")? {
             [] => Some(&[]),
@@ -42,7 +42,7 @@ impl<'a> Attribute<'a> {
         }
     }
 
-    /// Decoded value, in UTF-8.
+    /// Returns the decoded value as UTF-8 bytes.
     pub(super) fn value_bytes(&self) -> Result<Cow<'a, [u8]>, StreamError> {
         if self.is_plain {
             return Ok(Cow::Borrowed(self.raw));
@@ -53,7 +53,7 @@ impl<'a> Attribute<'a> {
         })
     }
 
-    /// Decoded value.
+    /// Returns the decoded value.
     pub(super) fn value(&self) -> Result<Cow<'a, str>, StreamError> {
         if self.is_plain {
             return text::utf_8(self.raw).map(Cow::Borrowed);
@@ -63,24 +63,24 @@ impl<'a> Attribute<'a> {
 }
 
 impl<'a> Tag<'a> {
-    /// Parses a complete tag, `<` and `>` included. Appends to the caller's list of attributes, because that is too
-    /// large to
-    /// be returned by value.
+    /// Parses a complete tag, including `<` and `>`. `attributes` is an out parameter because it is too large to return
+    /// by value.
     pub(super) fn parse(
         bytes: &'a [u8],
         limits: &Limits,
         attributes: &mut Attributes<'a>,
     ) -> Result<Self, StreamError> {
         let (inner, is_empty) = match bytes {
-            // A slash at the end of an attribute value would be followed by a quote.
+            // This slash cannot belong to an attribute value, since a closing quote would follow it.
             [b'<', inner @ .., b'/', b'>'] => (inner, true),
             [b'<', inner @ .., b'>'] => (inner, false),
-            _ => return Err(fault::not_well_formed("a tag has no end")),
+            _ => return Err(fault::not_well_formed("unterminated tag")),
         };
         let is_plain = text::is_plain(inner);
         if !is_plain {
             text::utf_8(inner)?;
         }
+
         let name = QName::at_start(inner)?;
         limits.check_name(name.bytes().len())?;
         let mut rest = &inner[name.bytes().len()..];
@@ -92,7 +92,7 @@ impl<'a> Tag<'a> {
     }
 }
 
-/// Reduces a complete start tag to what is needed to answer a stanza. The result is the tag of an empty element.
+/// Reduces a complete start tag to an empty-element tag with only the attributes needed to bounce the stanza.
 pub(super) fn stanza_head(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
     let inner = &bytes[1..bytes.len() - 1];
     let inner = inner.strip_suffix(b"/").unwrap_or(inner);
@@ -114,30 +114,33 @@ fn add<'a>(attribute: Attribute<'a>, attributes: &mut Attributes<'a>, limits: &L
     limits.check_attributes(attributes.len() + 1)?;
     let name = attribute.name.bytes();
     if attributes.iter().any(|other| other.name.bytes() == name) {
-        return Err(fault::not_well_formed("an attribute is given twice"));
+        return Err(fault::not_well_formed("duplicate attribute"));
     }
     attributes.push(attribute);
     Ok(())
 }
 
-/// Parses the attribute at the start and returns the rest; `None` at the end. `is_plain` applies to the whole tag.
+/// Parses the next attribute and returns it with the remaining input, or `None` if there are no more. `is_plain`
+/// describes the whole tag.
 fn attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8])>, StreamError> {
     let trimmed = skip_blank(text);
     if trimmed.is_empty() {
         return Ok(None);
     }
     if trimmed.len() == text.len() {
-        return Err(fault::not_well_formed("white space is missing before an attribute"));
+        return Err(fault::not_well_formed("missing whitespace before attribute"));
     }
+
     let name = QName::at_start(trimmed)?;
     let [b'=', rest @ ..] = skip_blank(&trimmed[name.bytes().len()..]) else {
-        return Err(fault::not_well_formed("an attribute has no value"));
+        return Err(fault::not_well_formed("missing attribute value"));
     };
     let [quote @ (b'\'' | b'"'), rest @ ..] = skip_blank(rest) else {
-        return Err(fault::not_well_formed("the value of an attribute has no quotes"));
+        return Err(fault::not_well_formed("attribute value must be quoted"));
     };
     let end =
-        memchr::memchr(*quote, rest).ok_or_else(|| fault::not_well_formed("the value of an attribute has no end"))?;
+        memchr::memchr(*quote, rest).ok_or_else(|| fault::not_well_formed("unterminated attribute value"))?;
+
     let raw = &rest[..end];
     let attribute = Attribute {
         name,
@@ -158,7 +161,7 @@ fn skip_blank(text: &[u8]) -> &[u8] {
     }
 }
 
-/// Name in a complete end tag.
+/// Extracts the name from a complete end tag.
 pub(super) fn end_name(bytes: &[u8]) -> &[u8] {
     let inner = &bytes[2..bytes.len() - 1];
     let blank = inner.iter().rev().take_while(|&&byte| is_blank(byte)).count();

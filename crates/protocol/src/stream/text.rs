@@ -1,22 +1,21 @@
-//! Character data: allowed characters, references, line ends and white space (XML 1.0 §2.2, §2.11, §3.3.3, §4.1).
+//! Character data: allowed characters, references, line endings and whitespace (XML 1.0 §2.2, §2.11, §3.3.3, §4.1).
 
 use std::borrow::Cow;
 
 use super::fault;
 use crate::StreamError;
 
-/// Classes of bytes that may need special treatment.
+/// Bit flags for bytes that may need special handling.
 const CONTROL: u8 = 1;
 const BLANK: u8 = 2;
 const AMPERSAND: u8 = 4;
 const LESS: u8 = 8;
 const GREATER: u8 = 16;
-/// First byte of U+FFFE and U+FFFF in UTF-8; other characters begin with it too.
+/// The UTF-8 lead byte of the forbidden U+FFFE and U+FFFF, which valid characters share.
 const HIGH: u8 = 32;
-/// Non-ASCII bytes.
 const WIDE: u8 = 64;
 
-/// Classes that cannot be copied to canonical text without a check.
+/// Byte classes that must be inspected before being copied into canonical text.
 const NOT_TEXT: u8 = CONTROL | AMPERSAND | LESS | GREATER | HIGH;
 
 static CLASSES: [u8; 256] = {
@@ -44,50 +43,49 @@ fn class(byte: u8) -> u8 {
     CLASSES[usize::from(byte)]
 }
 
-/// Union of the classes of all bytes.
+/// Returns the union of the class flags of all `bytes`.
 fn classes_in(bytes: &[u8]) -> u8 {
     bytes.iter().fold(0, |classes, &byte| classes | class(byte))
 }
 
-/// Whether all bytes are printable ASCII that needs no escaping in canonical XML. Apostrophes are not checked.
+/// Returns whether `bytes` is printable ASCII that needs no escaping in canonical XML. Apostrophes are not checked.
 ///
-/// Most input is like this, so sixteen bytes are checked at a time without branches. The compiler turns that into
-/// vector
-/// instructions.
+/// This is the common case, so the check is branchless and works on 16-byte chunks, which lets the compiler vectorize
+/// it.
 pub(super) fn is_plain(bytes: &[u8]) -> bool {
     match bytes.last_chunk::<16>() {
-        // The last bytes may be checked twice, which is harmless.
+        // The last chunk may overlap the previous one, which is harmless.
         Some(last) => are_plain(bytes.as_chunks::<16>().0.as_flattened()) && are_plain(last),
         None => classes_in(bytes) == 0,
     }
 }
 
-/// Not inlined: with a length known at compile time, the compiler would not use vector instructions.
+/// Must not be inlined: the compiler does not vectorize the loop if the length is known at compile time.
 #[inline(never)]
 fn are_plain(bytes: &[u8]) -> bool {
     let special = |byte: u8| {
-        // As signed numbers, non-ASCII bytes are below the space. `<` and `>` differ in one bit.
+        // Non-ASCII bytes are negative when signed, and `<` and `>` differ by a single bit.
         (byte.cast_signed() < 32) | (byte == b'&') | (byte | 2 == b'>')
     };
     !bytes.iter().fold(false, |found, &byte| found | special(byte))
 }
 
-/// Whether a text needs no change in canonical XML. Line ends and tabs are allowed. A `>` may need a change.
+/// Returns whether `text` can be copied verbatim into canonical XML. Newlines and tabs can, but `>` may need escaping.
 pub(super) fn is_canonical_text(text: &str) -> bool {
     classes_in(text.as_bytes()) & NOT_TEXT == 0
 }
 
-/// Whether an attribute value needs no change in canonical XML.
+/// Returns whether an attribute value can be copied verbatim into canonical XML.
 pub(super) fn is_canonical_attribute(bytes: &[u8]) -> bool {
     is_plain(bytes) && !bytes.contains(&b'\'')
 }
 
-/// Checks that bytes are UTF-8.
+/// Validates `bytes` as UTF-8.
 pub(super) fn utf_8(bytes: &[u8]) -> Result<&str, StreamError> {
-    std::str::from_utf8(bytes).map_err(|_| fault::not_well_formed("this is not UTF-8"))
+    std::str::from_utf8(bytes).map_err(|_| fault::not_well_formed("invalid UTF-8"))
 }
 
-/// Position of character data; it decides about escapes and white space.
+/// Where character data appears, which determines how references and whitespace are handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Context {
     Text,
@@ -96,6 +94,7 @@ pub(super) enum Context {
 }
 
 impl Context {
+    /// Returns the byte classes that need special handling in this context.
     fn classes(self) -> u8 {
         match self {
             Self::Text => NOT_TEXT,
@@ -105,7 +104,7 @@ impl Context {
     }
 }
 
-/// Decodes references, line ends and white space.
+/// Validates character data, resolves references, and normalizes line endings and attribute whitespace.
 pub(super) fn decode(raw: &[u8], context: Context) -> Result<Cow<'_, str>, StreamError> {
     let raw = utf_8(raw)?;
     if classes_in(raw.as_bytes()) & context.classes() == 0 {
@@ -130,8 +129,8 @@ fn special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<u
     let rest = &raw[at..];
     match rest.as_bytes()[0] {
         b'&' => return reference(rest, out),
-        b'<' => return Err(fault::not_well_formed("an attribute has a `<`")),
-        b'>' if raw[..at].ends_with("]]") => return Err(fault::not_well_formed("a text has `]]>`")),
+        b'<' => return Err(fault::not_well_formed("attribute value must not contain `<`")),
+        b'>' if raw[..at].ends_with("]]") => return Err(fault::not_well_formed("text must not contain `]]>`")),
         b'>' => out.push('>'),
         b'\r' => {
             out.push(if context == Context::Attribute { ' ' } else { '\n' });
@@ -139,21 +138,21 @@ fn special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<u
         }
         b'\n' | b'\t' => out.push(' '),
         0xef => {
-            let character = rest.chars().next().expect("a byte is there");
+            let character = rest.chars().next().expect("`rest` is not empty");
             if !is_character(character) {
-                return Err(fault::not_well_formed("a character is not allowed in XML"));
+                return Err(fault::not_well_formed("invalid XML character"));
             }
             out.push(character);
             return Ok(character.len_utf8());
         }
-        _ => return Err(fault::not_well_formed("a control character is not allowed in XML")),
+        _ => return Err(fault::not_well_formed("control characters are not allowed in XML")),
     }
     Ok(1)
 }
 
 fn reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
     let Some(end) = rest.find(';') else {
-        return Err(fault::not_well_formed("a reference has no end"));
+        return Err(fault::not_well_formed("unterminated reference"));
     };
     let name = &rest[1..end];
     out.push(match name {
@@ -163,7 +162,7 @@ fn reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
         "apos" => '\'',
         "quot" => '"',
         _ => match name.strip_prefix('#') {
-            Some(number) => numbered(number).ok_or_else(|| fault::not_well_formed("a reference is not a character"))?,
+            Some(number) => numbered(number).ok_or_else(|| fault::not_well_formed("invalid character reference"))?,
             None => return Err(fault::restricted("only the five predefined entities are allowed")),
         },
     });
@@ -183,7 +182,7 @@ fn numbered(number: &str) -> Option<char> {
     char::from_u32(code).filter(|&character| is_character(character))
 }
 
-/// Whether XML can have this character (XML 1.0 production 2).
+/// Returns whether `character` is allowed in XML (XML 1.0 production 2).
 #[must_use]
 pub fn is_character(character: char) -> bool {
     match character {
@@ -193,7 +192,7 @@ pub fn is_character(character: char) -> bool {
     }
 }
 
-/// XML 1.0 production 3.
+/// Returns whether `byte` is XML whitespace (XML 1.0 production 3).
 pub(super) fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }

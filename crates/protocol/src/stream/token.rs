@@ -1,8 +1,7 @@
-//! Splits input into tags, texts and CDATA sections, whatever the borders of chunks.
+//! Splits input into tags, text and CDATA sections, regardless of chunk boundaries.
 //!
-//! quick-xml's resumable [`ElementParser`] finds the ends of tags. A token that is complete in the caller's buffer is
-//! not
-//! copied. Parts of an incomplete one are stored until its end arrives, and no byte is scanned twice.
+//! Tag ends are found with quick-xml's resumable [`ElementParser`]. A token that lies entirely within the caller's
+//! buffer is borrowed, while a partial token is buffered until the rest arrives. No byte is scanned twice.
 
 use std::borrow::Cow;
 
@@ -16,7 +15,7 @@ const CDATA: &[u8] = b"<![CDATA[";
 /// A complete token.
 pub(super) struct Token<'a> {
     pub(super) kind: TokenKind,
-    /// All bytes of the token, delimiters included.
+    /// The raw token, including its delimiters.
     pub(super) bytes: Cow<'a, [u8]>,
 }
 
@@ -39,11 +38,11 @@ pub(super) enum Scanned<'a> {
     Token(Token<'a>),
     /// All of the input was consumed, and more is needed.
     More,
-    /// The token is larger than allowed. [`Scanner::into_begun`] has the part that was consumed.
+    /// The token exceeds the size limit. [`Scanner::into_begun`] returns the part already consumed.
     TooLarge,
 }
 
-/// Finds the tokens of a stream.
+/// Incrementally splits a byte stream into tokens.
 #[derive(Default)]
 pub(super) struct Scanner {
     /// Bytes of an incomplete token.
@@ -51,25 +50,26 @@ pub(super) struct Scanner {
     search: Search,
 }
 
-/// State of the search for the end of a token.
+/// Progress in finding the end of the current token.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) enum Search {
-    /// More bytes are needed to know the kind of token.
+    /// More bytes are needed to determine the token's kind.
     #[default]
     Kind,
+    /// Looking for the end of a start tag.
     Tag(ElementParser),
-    /// The end of a token that is not a start tag.
+    /// Looking for the end of any other kind of token.
     End(TokenKind),
 }
 
 impl Scanner {
-    /// Whether a token is incomplete.
+    /// Returns whether a partial token is buffered.
     pub(super) fn is_pending(&self) -> bool {
         !self.stash.is_empty()
     }
 
-    /// Returns the next token from the start of `input`. A token of more than `bytes_max` bytes is refused before it is
-    /// stored.
+    /// Scans the next token and advances `input` past it. A token longer than `bytes_max` is rejected before the excess
+    /// is buffered.
     pub(super) fn next<'a>(&mut self, input: &mut &'a [u8], bytes_max: usize) -> Result<Scanned<'a>, StreamError> {
         if self.is_pending() {
             return self.resume(input, bytes_max);
@@ -91,7 +91,7 @@ impl Scanner {
         }
     }
 
-    /// The consumed bytes of an incomplete token.
+    /// Returns the buffered part of an incomplete token.
     pub(super) fn into_begun(self) -> Vec<u8> {
         self.stash
     }
@@ -109,6 +109,7 @@ impl Scanner {
                 None => {}
             }
         }
+
         let window = &input[..input.len().min(bytes_max.saturating_sub(self.stash.len()))];
         let Some(end) = self.search.find(&self.stash, window) else {
             return Ok(self.keep(input, bytes_max));
@@ -120,7 +121,7 @@ impl Scanner {
         Ok(Scanned::Token(search.token(Cow::Owned(bytes))))
     }
 
-    /// Stores all input as part of an incomplete token, unless that is too large.
+    /// Buffers all of `input` as part of an incomplete token, unless that would exceed `bytes_max`.
     fn keep(&mut self, input: &mut &[u8], bytes_max: usize) -> Scanned<'static> {
         if self.is_too_large(input.len(), bytes_max) {
             return Scanned::TooLarge;
@@ -130,13 +131,13 @@ impl Scanner {
         Scanned::More
     }
 
-    /// Whether an incomplete token can only become too large. `more` bytes are to be stored.
+    /// Returns whether a token that is still incomplete after `more` additional bytes is bound to exceed `bytes_max`.
     fn is_too_large(&self, more: usize, bytes_max: usize) -> bool {
         self.stash.len() + more >= bytes_max
     }
 }
 
-/// Identifies a token by its first bytes; `None` if more are needed.
+/// Determines a token's kind from its leading bytes. Returns `None` if more bytes are needed.
 fn recognise(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
     Ok(match bytes {
         [] | [b'<'] => None,
@@ -144,21 +145,21 @@ fn recognise(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
         [b'<', b'!', ..] => {
             let known = bytes.len().min(CDATA.len());
             if bytes[..known] != CDATA[..known] {
-                return Err(fault::restricted("comments and document types are not allowed"));
+                return Err(fault::restricted("comments and DTDs are not allowed"));
             }
             (known == CDATA.len()).then_some(Search::End(TokenKind::CData))
         }
         [b'<', b'?', ..] => Some(Search::End(TokenKind::Declaration)),
         // This looks like UTF-16.
         [b'<', 0, ..] => return Err(fault::encoding()),
-        [b'<', b'>', ..] => return Err(fault::not_well_formed("a tag has no name")),
+        [b'<', b'>', ..] => return Err(fault::not_well_formed("missing tag name")),
         [b'<', ..] => Some(Search::Tag(ElementParser::Outside)),
         _ => Some(Search::End(TokenKind::Text)),
     })
 }
 
 impl Search {
-    /// Identifies a token by its first bytes, and searches them; `None` if more are needed.
+    /// Starts a search from a token's leading bytes. Returns `None` if more bytes are needed to determine its kind.
     pub(super) fn begin(bytes: &[u8]) -> Result<Option<Self>, StreamError> {
         let Some(mut search) = recognise(bytes)? else {
             return Ok(None);
@@ -168,7 +169,7 @@ impl Search {
         Ok(Some(search))
     }
 
-    /// Number of bytes in `chunk` up to the end of the token that began in `before`.
+    /// Returns the offset in `chunk` at which the token ends, if it does. `before` holds the token's preceding bytes.
     pub(super) fn find(&mut self, before: &[u8], chunk: &[u8]) -> Option<usize> {
         match self {
             Self::Kind => None,
@@ -193,7 +194,8 @@ impl Search {
     }
 }
 
-/// Position after the first `>` in `chunk` that follows `mark`. Part of `mark` may be at the end of `before`.
+/// Returns the offset just past the first `>` in `chunk` that directly follows `mark`, which may straddle `before` and
+/// `chunk`.
 fn find_end(mark: &[u8], before: &[u8], chunk: &[u8]) -> Option<usize> {
     memchr::memchr_iter(b'>', chunk)
         .find(|&at| {

@@ -1,4 +1,4 @@
-//! Tokenizer: turns the bytes of a stream into frames.
+//! Incrementally decodes an XMPP byte stream into frames.
 
 use std::fmt;
 
@@ -16,54 +16,55 @@ use super::{
 };
 use crate::{Element, Stanza, StanzaError, StreamError};
 
-/// First-level element of a stream, or one of the stream's own tags.
+/// A first-level element, or the stream's opening or closing tag.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "most frames are stanzas, and none is stored")]
+#[allow(clippy::large_enum_variant, reason = "most frames are stanzas, and frames are never stored")]
 pub enum Frame {
-    /// Opening tag of the stream, with valid namespaces.
+    /// The stream's opening tag. Its namespaces have been validated.
     Open(StreamHeader),
     /// A message, presence or IQ in the content namespace.
     Stanza(Stanza),
-    /// Stanza with an invalid header, or one that exceeds a limit. It is answered with an error, and the stream continues.
+    /// A stanza that has an invalid header or exceeds a limit. The caller should bounce it and keep reading.
     Malformed(Malformed),
     /// Any other element, such as `<auth/>` or `<r/>`.
     Element(Element),
-    /// Closing tag of the stream. All later bytes are discarded.
+    /// The stream's closing tag. Any further input is discarded.
     Close,
 }
 
-/// Stanza with an invalid address, id or type, or one that exceeds a limit. That one is returned before its end is read.
+/// A stanza that has an invalid JID, ID or type, or that exceeds a limit. A limit violation is reported without waiting
+/// for the end of the stanza.
 #[derive(Debug)]
 pub struct Malformed {
-    /// The stanza without the invalid attributes and without children.
+    /// The stanza, stripped of its children and any invalid attributes.
     pub stanza: Stanza,
-    /// Error to answer with.
+    /// The error to bounce the stanza with.
     pub error: StanzaError,
 }
 
-/// Resumable, strict parser for one stream. It holds no buffer between elements.
+/// A strict, incremental parser for one stream. It holds no buffers between elements.
 ///
-/// It accepts namespace-well-formed XML 1.0 in UTF-8 with the restrictions of RFC 6120 §11. Everything else ends the
-/// stream. The frames do not depend on how the bytes are split into chunks.
+/// The input must be namespace-well-formed XML 1.0 in UTF-8, restricted as in RFC 6120 §11; anything else is a stream
+/// error. The resulting frames are the same no matter how the input is split into chunks.
 pub struct Tokenizer {
     limits: Limits,
     content_ns: &'static str,
     state: State,
-    /// Bytes since the last frame that belong to no element.
+    /// Bytes consumed outside any element since the last frame.
     blank: usize,
     root: Option<Box<Root>>,
     partial: Option<Box<Partial>>,
-    /// Searches the end of a stanza that was refused because of a limit.
+    /// Present while discarding the rest of a stanza that exceeded a limit.
     skipper: Option<Box<Skipper>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Before the header, with the number of bytes read of a byte order mark.
+    /// At the start of the stream. Holds the number of byte order mark bytes read so far.
     Start(usize),
-    /// Before the header, when an XML declaration is no longer allowed.
+    /// After the XML declaration, awaiting the header.
     Header,
-    /// After a restart. White space of the old stream may still come before the XML declaration.
+    /// After a restart. Leftover whitespace from the previous stream may precede the XML declaration.
     Restarted,
     /// After the stream's opening tag.
     Open,
@@ -75,14 +76,14 @@ enum State {
 struct Partial {
     scanner: Scanner,
     builder: Builder,
-    /// Bytes of the complete tokens.
+    /// Total size of the tokens completed so far.
     used: usize,
 }
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 impl Tokenizer {
-    /// Creates a tokenizer for a stream with this content namespace (`jabber:client` or `jabber:server`).
+    /// Creates a tokenizer for a stream with the given content namespace, such as `jabber:client` or `jabber:server`.
     #[must_use]
     pub fn new(content_ns: &'static str, limits: Limits) -> Self {
         Self {
@@ -96,18 +97,18 @@ impl Tokenizer {
         }
     }
 
-    /// Content namespace of the stream.
+    /// Returns the stream's content namespace.
     #[must_use]
     pub fn content_ns(&self) -> &'static str {
         self.content_ns
     }
 
-    /// Changes the limits, from the next first-level element on.
+    /// Replaces the limits, starting with the next first-level element.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// Expects a new stream header (RFC 6120 §4.3.3). Unread bytes stay in the caller's `input`.
+    /// Resets the tokenizer to expect a new stream header (RFC 6120 §4.3.3). Unread bytes stay in the caller's `input`.
     pub fn restart(&mut self) {
         *self = Self {
             state: State::Restarted,
@@ -115,16 +116,18 @@ impl Tokenizer {
         };
     }
 
-    /// Whether an element is incomplete. A peer may be idle for long between elements, but not inside one.
+    /// Returns whether the tokenizer is in the middle of an element. A sender may idle between elements, but must not
+    /// stall inside one.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         self.partial.is_some() || self.skipper.is_some()
     }
 
-    /// Returns the next frame from the start of `input`. `None`: all of `input` was consumed and more is needed.
+    /// Parses the next frame and advances `input` past it. Returns `None` if `input` is exhausted and more data is
+    /// needed.
     ///
     /// # Errors
-    /// The error that ends the stream. All later input is discarded.
+    /// All errors are fatal to the stream, and any further input is discarded.
     pub fn next(&mut self, input: &mut &[u8]) -> Result<Option<Frame>, StreamError> {
         let frame = self.advance(input);
         if matches!(frame, Err(_) | Ok(Some(Frame::Close))) {
@@ -144,6 +147,7 @@ impl Tokenizer {
             self.skipper = Some(skipper);
             return Ok(None);
         }
+
         if let Some(mut partial) = self.partial.take() {
             match self.read(&mut partial, input)? {
                 Read::Element => return Ok(Some(partial.builder.finish())),
@@ -155,6 +159,7 @@ impl Tokenizer {
                 Read::Declaration => {}
             }
         }
+
         while self.skip(input)? {
             let mut partial = self.partial();
             match self.read(&mut partial, input)? {
@@ -170,7 +175,7 @@ impl Tokenizer {
         Ok(None)
     }
 
-    /// Skips white space between elements. Returns whether a tag follows.
+    /// Skips whitespace between elements and returns whether a tag follows.
     fn skip(&mut self, input: &mut &[u8]) -> Result<bool, StreamError> {
         if self.state == State::Closed {
             return Ok(false);
@@ -183,14 +188,15 @@ impl Tokenizer {
             State::Open => self.limits.stanza_bytes.saturating_mul(BLANK_FACTOR),
             _ => self.limits.stanza_bytes,
         };
-        within(self.blank, most, "there is too much white space")?;
+        within(self.blank, most, "too much whitespace")?;
+
         match (input.first(), self.state) {
             (None, _) => Ok(false),
             (Some(b'<'), _) => Ok(true),
-            (Some(_), State::Open) => Err(fault::bad_format("there is text between stanzas")),
-            // First bytes of UTF-16 and UTF-32.
+            (Some(_), State::Open) => Err(fault::bad_format("unexpected text between stanzas")),
+            // A UTF-16 or UTF-32 stream would start with one of these bytes.
             (Some(0 | 0xfe | 0xff), _) => Err(fault::encoding()),
-            _ => Err(fault::not_well_formed("this is not XML")),
+            _ => Err(fault::not_well_formed("input is not XML")),
         }
     }
 
@@ -208,12 +214,12 @@ impl Tokenizer {
             *input = rest;
         }
         if (1..BYTE_ORDER_MARK.len()).contains(read) && !input.is_empty() {
-            return Err(fault::not_well_formed("this is not XML"));
+            return Err(fault::not_well_formed("input is not XML"));
         }
         Ok(())
     }
 
-    /// Starts a new element or header. Bytes before the header count as part of it.
+    /// Starts a new element or header. Any bytes preceding the header count toward its size.
     fn partial(&self) -> Partial {
         let no_namespaces = ParentNamespaces::default();
         let namespaces = self.root.as_ref().map_or(&no_namespaces, |root| &root.namespaces);
@@ -242,10 +248,10 @@ impl Tokenizer {
                 (State::Open, TokenKind::Declaration) => {
                     return Err(fault::restricted("processing instructions are not allowed"));
                 }
-                (State::Open, _) => return Err(fault::bad_format("there is text between stanzas")),
+                (State::Open, _) => return Err(fault::bad_format("unexpected text between stanzas")),
                 (_, TokenKind::Declaration) => return self.declaration(&token),
                 (_, TokenKind::Start) => return self.open(&token),
-                _ => return Err(fault::not_well_formed("a stream begins with its header")),
+                _ => return Err(fault::not_well_formed("expected a stream header")),
             }
             match partial.builder.take(&token) {
                 Ok(false) => {}
@@ -258,8 +264,8 @@ impl Tokenizer {
         }
     }
 
-    /// Begins to read past the rest of a stanza that `frame` refuses. `begun` is the current token, as far as it was
-    /// consumed.
+    /// Starts skipping a rejected stanza and yields `frame`, which reports the rejection. `begun` is the part of the
+    /// current token that has already been read.
     fn read_past(&mut self, builder: &Builder, begun: &[u8], frame: Frame) -> Result<Read, StreamError> {
         let skipper = Skipper::new(builder.depth(), builder.limits().skipped_bytes, begun)?;
         self.skipper = Some(Box::new(skipper));
@@ -269,7 +275,7 @@ impl Tokenizer {
     fn declaration(&mut self, token: &Token<'_>) -> Result<Read, StreamError> {
         let is_first = matches!(self.state, State::Start(_)) && self.blank == 0;
         if !is_first && self.state != State::Restarted {
-            return Err(fault::restricted("the XML declaration must come first"));
+            return Err(fault::restricted("XML declaration must come first"));
         }
         declaration::check(&token.bytes)?;
         self.state = State::Header;
@@ -288,7 +294,7 @@ impl Tokenizer {
     fn close(&self, token: &Token<'_>) -> Result<Read, StreamError> {
         let root = self.root.as_ref().expect("an open stream has a root");
         if tag::end_name(&token.bytes) != root.name.as_bytes() {
-            return Err(fault::not_well_formed("an end tag does not match"));
+            return Err(fault::not_well_formed("mismatched end tag"));
         }
         Ok(Read::Other(Box::new(Frame::Close)))
     }
@@ -298,7 +304,7 @@ impl Tokenizer {
 enum Read {
     /// A complete first-level element.
     Element,
-    /// A tag of the stream itself, or a stanza that exceeds a limit.
+    /// The stream's opening or closing tag, or a stanza that exceeds a limit.
     Other(Box<Frame>),
     /// An XML declaration, which is not a frame.
     Declaration,

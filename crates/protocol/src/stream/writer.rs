@@ -1,6 +1,5 @@
-//! Writes trees, stanzas and stream tags as canonical XML: default namespaces only, apostrophes around attribute
-//! values,
-//! and entities only where XML needs them.
+//! Serializes trees, stanzas and stream tags as canonical XML, which uses default namespaces only, single-quotes
+//! attribute values and escapes only where necessary.
 
 use std::borrow::Cow;
 
@@ -10,7 +9,7 @@ use crate::{Element, Stanza, StreamError, element::Node, ns};
 /// Closing tag of a stream.
 pub const STREAM_CLOSE: &[u8] = b"</stream:stream>";
 
-/// Appends text, escaped for the content of an element. Characters not allowed in XML become U+FFFD.
+/// Appends `text`, escaped as element content. Characters not allowed in XML are replaced with U+FFFD.
 pub fn escape_text(out: &mut Vec<u8>, text: &str) {
     if text::is_plain(text.as_bytes()) || text::is_canonical_text(text) {
         out.extend_from_slice(text.as_bytes());
@@ -19,7 +18,7 @@ pub fn escape_text(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Appends text, escaped for an attribute value in apostrophes. Characters not allowed in XML become U+FFFD.
+/// Appends `value`, escaped for a single-quoted attribute. Characters not allowed in XML are replaced with U+FFFD.
 pub fn escape_attribute(out: &mut Vec<u8>, value: &str) {
     if text::is_canonical_attribute(value.as_bytes()) {
         out.extend_from_slice(value.as_bytes());
@@ -36,8 +35,8 @@ fn escape(out: &mut Vec<u8>, text: &str, is_value: bool) {
         };
         out.extend_from_slice(&text.as_bytes()[done..at]);
         done = at;
-        // XML 1.0 §2.4: in a text, `>` needs its reference only after `]]`. Values keep it, so that a tag ends at its
-        // first `>`.
+        // XML 1.0 §2.4: in text, `>` only needs escaping after `]]`. We always escape it in attribute values, so that a
+        // tag ends at its first `>`.
         if character == '>' && !is_value && !out.ends_with(b"]]") {
             continue;
         }
@@ -47,7 +46,7 @@ fn escape(out: &mut Vec<u8>, text: &str, is_value: bool) {
     out.extend_from_slice(&text.as_bytes()[done..]);
 }
 
-/// Escaped form of a character, if it needs one.
+/// Returns the replacement for `character`, or `None` if it can be written as is.
 fn reference(character: char, is_value: bool) -> Option<&'static str> {
     Some(match character {
         '<' => "&lt;",
@@ -71,12 +70,12 @@ pub fn attribute(out: &mut Vec<u8>, name: &str, value: &str) {
     out.push(b'\'');
 }
 
-/// Appends an element for a parent with the namespace `parent_ns`.
+/// Appends an element, declaring its namespace only if it differs from `parent_ns`.
 pub fn element(out: &mut Vec<u8>, element: &Element, parent_ns: &str) {
     write(out, element, element.ns != parent_ns);
 }
 
-/// Appends an element without a parent, always with its namespace.
+/// Appends a standalone element, always declaring its namespace.
 pub fn document(out: &mut Vec<u8>, element: &Element) {
     write(out, element, true);
 }
@@ -108,7 +107,7 @@ fn attributes(out: &mut Vec<u8>, element: &Element) {
     }
 }
 
-/// Prefix for the namespace with this index among an element's attributes.
+/// Returns the generated prefix for an element's `index`th attribute namespace.
 pub(super) fn prefix(index: usize) -> Cow<'static, str> {
     const LETTERS: &str = "abcdefghijklmnopqrstuvw";
     match LETTERS.get(index..=index) {
@@ -117,7 +116,7 @@ pub(super) fn prefix(index: usize) -> Cow<'static, str> {
     }
 }
 
-/// Appends everything after an element's attributes, up to its end. `default_ns` is the default namespace inside.
+/// Closes the start tag, then appends the content and end tag. `default_ns` is the namespace that children inherit.
 fn content(out: &mut Vec<u8>, element: &Element, tag: &str, default_ns: Option<&str>) {
     if element.nodes.is_empty() {
         out.extend_from_slice(b"/>");
@@ -170,11 +169,11 @@ pub fn stanza(out: &mut Vec<u8>, stanza: &Stanza, ns: Option<&str>) {
     end(out, name);
 }
 
-/// Estimated size of a stanza's own tags.
+/// Estimated size of a stanza's start and end tags.
 const HEADER_BYTES: usize = 256;
 
-/// Appends the XML declaration and the stream header (RFC 6120 §4.7), which is the same for both sides. Streams between
-/// servers declare the prefix `db` (XEP-0220 §2.1).
+/// Appends the XML declaration and an initial or response stream header (RFC 6120 §4.7). On s2s streams, the header
+/// also declares the `db` prefix (XEP-0220 §2.1).
 pub fn stream_open(out: &mut Vec<u8>, header: &StreamHeader, content_ns: &str) {
     out.extend_from_slice(b"<?xml version='1.0'?><stream:stream");
     attribute(out, "xmlns", content_ns);
@@ -197,18 +196,19 @@ pub fn stream_open(out: &mut Vec<u8>, header: &StreamHeader, content_ns: &str) {
     out.push(b'>');
 }
 
-/// Appends `<stream:features>` for a stream that declares the prefix `stream`. Some clients require the prefix.
+/// Appends `<stream:features>` using the `stream` prefix declared in the header, since some clients require that
+/// prefix.
 pub fn features(out: &mut Vec<u8>, features: &Element) {
     prefixed(out, features, false);
 }
 
-/// Appends `<stream:error>` (RFC 6120 §4.9.2) for a stream that declares the prefix `stream`. Some clients require the
-/// prefix.
+/// Appends `<stream:error>` (RFC 6120 §4.9.2) using the `stream` prefix declared in the header, since some clients
+/// require that prefix.
 pub fn stream_error(out: &mut Vec<u8>, error: &StreamError) {
     prefixed(out, &error.to_element(), false);
 }
 
-/// Appends a stream element that declares the prefix `stream` itself: for WebSocket frames (RFC 7395 §3.3.3) and BOSH.
+/// Appends a stream element with its own declaration of the `stream` prefix, for WebSocket (RFC 7395 §3.3.3) and BOSH.
 pub fn stream_document(out: &mut Vec<u8>, element: &Element) {
     prefixed(out, element, true);
 }
@@ -221,6 +221,6 @@ fn prefixed(out: &mut Vec<u8>, element: &Element, declare: bool) {
         attribute(out, "xmlns:stream", ns::STREAM);
     }
     attributes(out, element);
-    // The stream's namespace has a prefix, so the default namespace is another one.
+    // A prefixed element does not set the default namespace, so each child must declare its own.
     content(out, element, &tag, None);
 }

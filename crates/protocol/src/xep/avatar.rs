@@ -1,4 +1,5 @@
-//! Pictures of users: as items of two nodes (XEP-0084), in vCards, and their hash in presence (XEP-0153).
+//! User avatars and their representations: PEP data and metadata items (XEP-0084), vCard photos, and the hash
+//! advertised in presence (XEP-0153).
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use data_encoding::HEXLOWER;
@@ -6,17 +7,17 @@ use sha1::{Digest, Sha1};
 
 use crate::{Child, Element, Kind, PresenceType, Stanza, element::Node, ns};
 
-/// A picture.
+/// An avatar image and its media type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Avatar {
-    /// Content of the file.
+    /// Raw contents of the image file.
     pub image: Vec<u8>,
     /// Media type, such as `image/png`.
     pub kind: String,
 }
 
 impl Avatar {
-    /// The picture in a vCard; `None` if there is none, or only a link to one.
+    /// Extracts the photo embedded in a vCard. Returns `None` if there is no photo or only a link to one.
     #[must_use]
     pub fn of_vcard(card: &Element) -> Option<Self> {
         let photo = card.find("PHOTO", ns::VCARD)?;
@@ -28,11 +29,14 @@ impl Avatar {
         })
     }
 
-    /// The picture in the items of both nodes; `None` if the data is not that which the metadata names.
+    /// Combines a metadata item and a data item. Returns `None` if the data does not match the hash in the metadata.
     #[must_use]
     pub fn of_items(metadata: &Element, data: &Element) -> Option<Self> {
         let info = main_info(metadata)?;
-        let image = decode(&data.own_text()).filter(|_| data.is("data", ns::AVATAR_DATA))?;
+        if !data.is("data", ns::AVATAR_DATA) {
+        return None;
+        }
+        let image = decode(&data.own_text())?;
         let avatar = Self {
             kind: info.get("type").unwrap_or("image/png").to_owned(),
             image,
@@ -42,19 +46,19 @@ impl Avatar {
             .then_some(avatar)
     }
 
-    /// Id of the picture: its SHA-1 hash in hexadecimal digits.
+    /// Returns the avatar ID, which is the hex-encoded SHA-1 hash of the image.
     #[must_use]
     pub fn id(&self) -> String {
         HEXLOWER.encode(&Sha1::digest(&self.image))
     }
 
-    /// Payload for the node with pictures.
+    /// Builds the payload for the PEP data node.
     #[must_use]
     pub fn to_data(&self) -> Element {
         Element::new("data", ns::AVATAR_DATA).text(STANDARD.encode(&self.image))
     }
 
-    /// Payload for the node that says which picture is valid.
+    /// Builds the payload for the PEP metadata node, which identifies the current avatar.
     #[must_use]
     pub fn to_metadata(&self) -> Element {
         let info = Element::new("info", ns::AVATAR_METADATA)
@@ -64,7 +68,7 @@ impl Avatar {
         Element::new("metadata", ns::AVATAR_METADATA).child(info)
     }
 
-    /// The picture as `<PHOTO/>` of a vCard.
+    /// Builds a vCard `<PHOTO/>` element.
     #[must_use]
     pub fn to_photo(&self) -> Element {
         let part = |name: &str, text: &str| Element::new(name, ns::VCARD).text(text);
@@ -74,7 +78,7 @@ impl Avatar {
     }
 }
 
-/// Replaces or removes the picture in a vCard.
+/// Replaces the photo in a vCard, or removes it if `photo` is `None`.
 #[must_use]
 pub fn with_photo(mut card: Element, photo: Option<Element>) -> Element {
     let is_photo = |node: &Node| matches!(node, Node::Element(part) if part.is("PHOTO", ns::VCARD));
@@ -82,20 +86,20 @@ pub fn with_photo(mut card: Element, photo: Option<Element>) -> Element {
     card.children_from(photo)
 }
 
-/// Id of the valid picture in metadata; `None` if the user has none.
+/// Returns the current avatar's ID from `metadata`, or `None` if the user has no avatar.
 #[must_use]
 pub fn id_in(metadata: &Element) -> Option<&str> {
     main_info(metadata)?.get("id")
 }
 
-/// XEP-0398 §3.1: the picture that is stored here, and not at an address elsewhere.
+/// Finds the `<info/>` for the image stored in PEP rather than at an external URL (XEP-0398 §3.1).
 fn main_info(metadata: &Element) -> Option<&Element> {
     let infos = metadata.elements().filter(|info| info.is("info", ns::AVATAR_METADATA));
     infos.filter(|info| info.get("url").is_none()).last()
 }
 
-/// Adds the id of the user's picture to available presence (XEP-0398 §3.3). A client that says that it shows none is
-/// left alone.
+/// Adds the avatar ID to available presence (XEP-0398 §3.3), unless the client explicitly advertises that it has no
+/// avatar.
 pub fn announce(presence: &mut Stanza, id: &str) {
     if presence.kind != Kind::Presence(PresenceType::Available) {
         return;
@@ -110,7 +114,7 @@ pub fn announce(presence: &mut Stanza, id: &str) {
     set_id(presence, id);
 }
 
-/// Replaces the id of the picture in presence. An empty one says that the user has none.
+/// Replaces the avatar ID in `presence`. An empty `id` means that the user has no avatar.
 pub fn set_id(presence: &mut Stanza, id: &str) {
     let mut photo = Element::new("photo", ns::VCARD_UPDATE);
     if !id.is_empty() {
@@ -126,7 +130,7 @@ fn decode(base64: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok().filter(|image| !image.is_empty())
 }
 
-/// The type of a picture, by its first bytes. Clients often state a wrong one.
+/// Sniffs the media type from the image's magic bytes, because clients often declare the wrong type.
 fn media_type(image: &[u8]) -> Option<&'static str> {
     let is_webp = image.starts_with(b"RIFF") && image.get(8..12) == Some(b"WEBP");
     match image {

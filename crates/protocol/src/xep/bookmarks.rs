@@ -1,4 +1,5 @@
-//! Bookmarks of rooms in both forms: one item for each (XEP-0402), and all in one element (XEP-0048).
+//! Room bookmarks in the native format (XEP-0402, one PEP item per room) and the legacy format (XEP-0048, a single
+//! `<storage/>` element).
 
 use std::collections::HashMap;
 
@@ -11,18 +12,18 @@ pub struct Bookmark {
     pub jid: Jid,
     /// Name that the user has given the room.
     pub name: Option<String>,
-    /// Whether clients enter the room when they start.
+    /// Whether clients join the room on startup.
     pub autojoin: bool,
-    /// Nickname in the room.
+    /// Nickname to use in the room.
     pub nick: Option<String>,
-    /// Password of the room.
+    /// Password needed to join the room.
     pub password: Option<String>,
-    /// Data of clients that the old form does not have.
+    /// Client-specific data, which has no equivalent in the legacy format.
     pub extensions: Option<Element>,
 }
 
 impl Bookmark {
-    /// A bookmark that makes clients enter the room, and says nothing else.
+    /// Creates a minimal bookmark with only `autojoin` set.
     #[must_use]
     pub fn with_autojoin(jid: Jid) -> Self {
         Self {
@@ -35,7 +36,7 @@ impl Bookmark {
         }
     }
 
-    /// The bookmark in an item; `None` if the item is something else.
+    /// Parses a PEP item. Returns `None` if it is not a valid bookmark.
     #[must_use]
     pub fn of_item(id: &str, payload: &Element) -> Option<Self> {
         if !payload.is("conference", ns::BOOKMARKS) {
@@ -61,7 +62,7 @@ impl Bookmark {
         })
     }
 
-    /// The payload of the bookmark's item. Its id is the address of the room.
+    /// Builds the payload for the bookmark's PEP item. The room's JID is carried separately, as the item ID.
     #[must_use]
     pub fn to_payload(&self) -> Element {
         self.write(Element::new("conference", ns::BOOKMARKS))
@@ -79,7 +80,7 @@ impl Bookmark {
     }
 }
 
-/// The bookmarks in the old form. Those without a valid address are left out.
+/// Parses a legacy `<storage/>` element, skipping bookmarks without a valid JID.
 #[must_use]
 pub fn of_storage(storage: &Element) -> Vec<Bookmark> {
     let conferences = storage
@@ -90,8 +91,10 @@ pub fn of_storage(storage: &Element) -> Vec<Bookmark> {
         .collect()
 }
 
-/// Writes the bookmarks in the old form. Elements of `before` that are no rooms, such as web pages, stay. So do
-/// those of unchanged rooms, which may have data of old clients.
+/// Builds a legacy `<storage/>` element to replace `before`.
+///
+/// Entries other than rooms, such as URL bookmarks, are carried over. Unchanged rooms are also kept verbatim, because
+/// legacy clients may have stored extra data in them.
 #[must_use]
 pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
     let write = |room: &Bookmark| room.write(Element::new("conference", ns::OLD_BOOKMARKS).attr("jid", &room.jid));
@@ -100,6 +103,7 @@ pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
         .filter(|part| part.is("conference", ns::OLD_BOOKMARKS))
         .filter_map(|part| Bookmark::read(part.get("jid")?, part).map(|room| (room.jid.clone(), (write(&room), part))))
         .collect();
+
     let rooms = bookmarks.iter().map(|room| match (known.get(&room.jid), write(room)) {
         (Some((was, part)), now) if *was == now => Element::clone(part),
         (_, now) => now,

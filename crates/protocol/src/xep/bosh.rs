@@ -1,5 +1,5 @@
-//! XEP-0124: Bidirectional-streams Over Synchronous HTTP (BOSH), and XEP-0206, its use for XMPP. The body of each HTTP
-//! request and response is one `<body/>` element with other elements in it.
+//! XEP-0124: Bidirectional-streams Over Synchronous HTTP (BOSH), and XEP-0206: XMPP Over BOSH. Each HTTP request and
+//! response consists of a single `<body/>` element that wraps the payloads.
 
 use crate::{
     Element, StreamCondition, StreamError,
@@ -8,60 +8,60 @@ use crate::{
     stream::{Frame, Limits, StreamHeader, document, writer},
 };
 
-/// Highest request id: 2⁵³ − 1 (XEP-0124 §14.1).
+/// Maximum request ID: 2⁵³ − 1 (XEP-0124 §14.1).
 pub const RID_MAX: u64 = (1 << 53) - 1;
 
-/// Supported version of BOSH: XEP-0124, 1.11.
+/// The supported XEP-0124 version, as `(major, minor)`.
 pub const VERSION: (u32, u32) = (1, 11);
 
 /// A client's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Request id. Each new request has the next number.
+    /// Request ID, incremented by one for each new request.
     pub rid: u64,
-    /// Session id; `None` requests a new session.
+    /// Session ID, or `None` to create a session.
     pub sid: Option<String>,
-    /// Highest request id up to which the client has received all responses. In the first request, any value: the
-    /// client will send them.
+    /// Acknowledges all responses up to this request ID. In the first request, any value signals that the client will
+    /// send acks.
     pub ack: Option<u64>,
-    /// Next key of the current sequence (§15).
+    /// Next key in the current key sequence (§15).
     pub key: Option<String>,
     /// First key of a new sequence.
     pub new_key: Option<String>,
-    /// Change of the session.
+    /// The requested session state change.
     pub action: Action,
-    /// Attributes for the stream header, in the first request and when the stream is restarted.
+    /// Stream header attributes, sent on session creation and on stream restart.
     pub header: StreamHeader,
-    /// Attributes that only a request for a new session has.
+    /// Attributes specific to session creation.
     pub session: SessionRequest,
-    /// Elements for the stream, each as canonical XML with its namespace.
+    /// The wrapped elements, each serialized as standalone canonical XML.
     pub payloads: Vec<Vec<u8>>,
 }
 
-/// Change of a session that a request asks for.
+/// A session state change requested by the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// None.
+    /// No change.
     None,
-    /// A new stream header, as after a login (XEP-0206).
+    /// Restart the stream, for example after authentication (XEP-0206).
     Restart,
-    /// Silence for so many seconds (§10).
+    /// Pause the session for the given number of seconds (§10).
     Pause(u64),
-    /// The end of the session (§13).
+    /// Terminate the session (§13).
     Terminate,
 }
 
-/// Request of a client for a new session (§7.1).
+/// The parameters of a session creation request (§7.1).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SessionRequest {
-    /// Highest version of BOSH that the client supports, as major and minor number. Clients that send none expect HTTP
-    /// errors.
+    /// Highest BOSH version the client supports, as `(major, minor)`. Clients that omit it expect errors as HTTP status
+    /// codes.
     pub version: Option<(u32, u32)>,
-    /// Longest time in seconds before a response; `None` if the client did not say.
+    /// Maximum number of seconds the server may wait before responding.
     pub wait: Option<u64>,
-    /// Most requests that may wait for their response at the same time.
+    /// Maximum number of requests the server may hold concurrently.
     pub hold: Option<u64>,
-    /// Media type that all responses should have.
+    /// The `Content-Type` to use for all responses.
     pub content: Option<String>,
 }
 
@@ -69,16 +69,16 @@ impl Request {
     /// Parses the body of an HTTP request.
     ///
     /// # Errors
-    /// `policy-violation` if it exceeds `limits`. Other conditions mean that it is no valid `<body/>`.
+    /// Returns `policy-violation` if the body exceeds `limits`, or another condition if it is not a valid `<body/>`.
     pub fn parse(xml: &[u8], limits: Limits) -> Result<Self, StreamError> {
         let body = match document(xml, ns::CLIENT, limits)? {
             Frame::Element(body) if body.is("body", ns::BOSH) => body,
-            _ => return Err(invalid("the root element is not BOSH's <body/>")),
+            _ => return Err(invalid("root element must be a BOSH <body/>")),
         };
         let text = |name| body.get(name).map(str::to_owned);
         let rid = number(&body, "rid")?.filter(|rid| (1..=RID_MAX).contains(rid));
         Ok(Self {
-            rid: rid.ok_or_else(|| invalid("rid is missing or too large"))?,
+            rid: rid.ok_or_else(|| invalid("rid is missing or out of range"))?,
             sid: text("sid"),
             ack: number(&body, "ack")?,
             key: text("key"),
@@ -98,22 +98,22 @@ impl Request {
         })
     }
 
-    /// Size of the payloads in memory, in bytes. It can be hundreds of times that of the body, because each payload has
-    /// its own copy of a namespace.
+    /// Returns the memory used by the payloads. This can be hundreds of times the size of the request body, because
+    /// each payload has its own copy of its namespace.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         let bytes = self.payloads.iter().map(|payload| size_of_val(payload) + payload.len());
         bytes.sum()
     }
 
-    /// Whether the request only asks for payloads.
+    /// Returns whether the request is just a poll, with no payloads or action.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.payloads.is_empty() && self.action == Action::None
     }
 }
 
-/// Parses a version. An invalid one counts as the newest.
+/// Parses a version, falling back to the latest supported one if it is invalid.
 fn version(text: &str) -> (u32, u32) {
     let numbers = text
         .split_once('.')
@@ -135,12 +135,14 @@ fn action(body: &Element) -> Result<Action, StreamError> {
     Ok(if is_restart { Action::Restart } else { Action::None })
 }
 
-/// Reads an attribute that must be a number without a sign.
+/// Parses an optional attribute as an unsigned decimal integer.
 fn number(body: &Element, name: &str) -> Result<Option<u64>, StreamError> {
     let Some(text) = body.get(name) else { return Ok(None) };
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = text.parse().ok().filter(|_| is_plain);
-    number.map(Some).ok_or_else(|| invalid("an attribute must be a number"))
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.parse::<u64>() {
+    Ok(number) if is_digits => Ok(Some(number)),
+    _ => Err(invalid("invalid numeric attribute")),
+    }
 }
 
 fn payloads(body: Element) -> Result<Vec<Vec<u8>>, StreamError> {
@@ -154,14 +156,15 @@ fn payloads(body: Element) -> Result<Vec<Vec<u8>>, StreamError> {
                 payloads.push(xml);
             }
             Node::Text(text) if text.trim().is_empty() => {}
-            Node::Text(_) => return Err(invalid("there is text between the elements")),
+            Node::Text(_) => return Err(invalid("unexpected text between payloads")),
         }
     }
     Ok(payloads)
 }
 
-/// Moves elements from BOSH's namespace to that of stanzas. COMPAT(old clients): their stanzas do not declare it, and
-/// inherit the one of `<body/>`.
+/// Recursively moves elements from the BOSH namespace to `jabber:client`.
+///
+/// COMPAT(old clients): some omit `xmlns` on stanzas, which then inherit the namespace of `<body/>`.
 fn move_to_client_namespace(element: &mut Element) {
     if element.ns != ns::BOSH {
         return;
@@ -178,8 +181,7 @@ fn invalid(text: &'static str) -> StreamError {
     StreamError::with_text(StreamCondition::BadFormat, text)
 }
 
-/// Writes the body of an HTTP response: `<body/>` with these attributes, around elements that are XML with their
-/// namespaces.
+/// Serializes a response `<body/>` with the given attributes. Each payload must be XML that declares its own namespace.
 #[must_use]
 pub fn write_response(attributes: &[(&str, &str)], payloads: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let size: usize = payloads.iter().map(|payload| payload.as_ref().len()).sum();
@@ -201,7 +203,7 @@ pub fn write_response(attributes: &[(&str, &str)], payloads: &[impl AsRef<[u8]>]
     out
 }
 
-/// Estimated size of a response's own tags.
+/// Estimated size of the `<body/>` start and end tags.
 const TAG_BYTES: usize = 256;
 
 #[cfg(test)]

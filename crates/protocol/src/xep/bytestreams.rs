@@ -1,19 +1,19 @@
-//! XEP-0065: SOCKS5 Bytestreams, as far as a proxy needs them.
+//! XEP-0065: SOCKS5 Bytestreams. Covers only the parts that a proxy needs.
 
 use data_encoding::HEXLOWER;
 
 use crate::{Condition, Element, Jid, StanzaError, ns, sasl::scram::Hash};
 
-/// Request to a proxy.
+/// A request to a bytestream proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProxyRequest {
-    /// Asks for the address of the proxy.
+    /// Queries the proxy's hostname and port.
     Address,
-    /// Joins the connections of the sender and of another client.
+    /// Starts relaying between the requester's and the target's connections.
     Activate {
-        /// ID of the bytestream.
+        /// The stream ID (`sid`).
         stream: String,
-        /// Full JID of the other client, as the sender writes it.
+        /// The target's full JID, exactly as the requester sent it.
         target: String,
     },
 }
@@ -22,7 +22,7 @@ impl ProxyRequest {
     /// Parses the payload of an IQ request.
     ///
     /// # Errors
-    /// If an element or attribute is missing.
+    /// Returns `bad-request` if an activation lacks `sid` or `<activate/>`.
     pub fn parse(query: &Element, is_set: bool) -> Result<Self, StanzaError> {
         if !is_set {
             return Ok(Self::Address);
@@ -37,7 +37,7 @@ impl ProxyRequest {
     }
 }
 
-/// Answer with the address of a proxy.
+/// Builds the response that advertises the proxy's hostname and port.
 #[must_use]
 pub fn proxy_address(proxy: &Jid, host: &str, port: u16) -> Element {
     let address = Element::new("streamhost", ns::BYTESTREAMS)
@@ -47,7 +47,7 @@ pub fn proxy_address(proxy: &Jid, host: &str, port: u16) -> Element {
     Element::new("query", ns::BYTESTREAMS).child(address)
 }
 
-/// Name that both clients connect to by SOCKS5: a hash of the bytestream's ID and of their addresses.
+/// Computes the SOCKS5 destination that both clients connect to: a hash of the stream ID and their JIDs.
 #[must_use]
 pub fn destination(stream: &str, requester: &str, target: &str) -> String {
     HEXLOWER.encode(&Hash::Sha1.digest(format!("{stream}{requester}{target}").as_bytes()))

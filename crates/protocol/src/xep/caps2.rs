@@ -1,4 +1,4 @@
-//! XEP-0390: Entity Capabilities 2.0. Hashes of an entity's features, in its presence.
+//! XEP-0390: Entity Capabilities 2.0, in which an entity advertises a hash of its features in presence.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sha2::{Digest, Sha256};
@@ -6,17 +6,17 @@ use sha2::{Digest, Sha256};
 use super::{data_forms::Form, disco::Info};
 use crate::{Element, ns};
 
-/// Separators of the hash input (§4.1), from the outermost to the innermost.
+/// Separators in the hash input (§4.1), from outermost to innermost.
 const GROUP_END: u8 = 0x1c;
 const FORM_END: u8 = 0x1d;
 const ENTRY_END: u8 = 0x1e;
 const TEXT_END: u8 = 0x1f;
 
-/// Name of the only hash function that this server computes. XEP-0300 demands it of everybody.
+/// The only hash function we support. XEP-0300 makes it mandatory to implement.
 const SHA_256: &str = "sha-256";
 
-/// SHA-256 hash among the capabilities in a presence, in base64. `None` if `caps` is another element or has only other
-/// hashes.
+/// Extracts the base64 SHA-256 hash from a `<c/>` element. Returns `None` if `caps` is a different element or has no
+/// SHA-256 hash.
 #[must_use]
 pub fn sha256_of(caps: &Element) -> Option<String> {
     if !caps.is("c", ns::CAPS2) {
@@ -27,13 +27,14 @@ pub fn sha256_of(caps: &Element) -> Option<String> {
     Some(hash.own_text().trim().to_owned())
 }
 
-/// Node at which an entity answers for this hash (§4.3).
+/// Returns the disco node to query for the given hash (§4.3).
 #[must_use]
 pub fn node(sha256: &str) -> String {
     format!("{}#{SHA_256}.{sha256}", ns::CAPS2)
 }
 
-/// SHA-256 hash of the information, in base64. `None` if a form is not allowed there.
+/// Computes the base64 SHA-256 capability hash of `info`. Returns `None` if a form lacks a `FORM_TYPE` or contains a
+/// result table.
 #[must_use]
 pub fn hash(info: &Info) -> Option<String> {
     let features = info.features.iter().map(|feature| text(feature));
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    /// The examples of §5.
+    /// Uses the examples in §5.
     #[test]
     fn hashes_match_the_examples_of_the_xep() {
         let simple = "http://jabber.org/protocol/si http://jabber.org/protocol/bytestreams \

@@ -1,4 +1,4 @@
-//! XEP-0280: Message Carbons. Copies of messages for the account's other clients.
+//! XEP-0280: Message Carbons, which copies messages to an account's other sessions.
 
 use super::{forward, hints::Hint};
 use crate::{Child, Element, Jid, Kind, Stanza, ns};
@@ -6,9 +6,9 @@ use crate::{Child, Element, Jid, Kind, Stanza, ns};
 /// Direction of the copied message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Carbon {
-    /// The account has received it.
+    /// The account received the message.
     Received,
-    /// Another client of the account has sent it.
+    /// Another of the account's sessions sent the message.
     Sent,
 }
 
@@ -20,7 +20,7 @@ impl Carbon {
         }
     }
 
-    /// Copy of a message for the clients of `account`. It has no recipient yet.
+    /// Wraps `message` in a carbon for the sessions of `account`. The caller sets the recipient.
     #[must_use]
     pub fn of(self, message: &Stanza, account: &Jid) -> Stanza {
         let wrapper = Element::new(self.name(), ns::CARBONS);
@@ -30,13 +30,13 @@ impl Carbon {
     }
 }
 
-/// Whether a message is a copy, and not the message itself.
+/// Returns whether `message` is a carbon rather than an original.
 #[must_use]
 pub fn is_carbon(message: &Stanza) -> bool {
     matches!(message.kind, Kind::Message(_)) && message.children.iter().any(is_copy)
 }
 
-/// The message of which this one is a copy, and its direction.
+/// Returns a carbon's direction and original message, or `None` if `message` is not a carbon.
 #[must_use]
 pub fn copied(message: &Stanza) -> Option<(Carbon, Stanza)> {
     let copy = message.children.iter().find(|child| is_copy(child))?;
@@ -52,7 +52,7 @@ fn is_copy(child: &Child) -> bool {
     child.is_in(ns::CARBONS) && matches!(child.name(), "received" | "sent")
 }
 
-/// Whether the sender forbids copies (§8, XEP-0334 §4.3).
+/// Returns whether the sender has excluded `message` from carbons (§8, XEP-0334 §4.3).
 #[must_use]
 pub fn is_private(message: &Stanza) -> bool {
     message.has("private", ns::CARBONS) || Hint::NoCopy.is_in(message)

@@ -1,4 +1,4 @@
-//! XEP-0433: Extended Channel Search. Users find public chat rooms by words.
+//! XEP-0433: Extended Channel Search, which provides keyword search over public rooms.
 
 use super::data_forms::{Field, FieldKind, Form, FormKind};
 use crate::{Condition, Element, ErrorType, Jid, StanzaError, ns};
@@ -7,50 +7,50 @@ use crate::{Condition, Element, ErrorType, Jid, StanzaError, ns};
 const PARAMS: &str = "urn:xmpp:channel-search:0:search-params";
 /// Namespace of the application-specific errors.
 const ERRORS: &str = "urn:xmpp:channel-search:0:error";
-/// The only sort key.
+/// The only supported sort key.
 const BY_ADDRESS: &str = "{urn:xmpp:channel-search:0:order}address";
-/// Anonymity of rooms that show real addresses.
+/// Anonymity mode for rooms that expose real JIDs.
 const NOT_ANONYMOUS: &str = "{urn:xmpp:channel-search:0:anonymity}none";
-/// Longest text to search for. Each of its words is looked for in each room.
+/// Maximum query length. This bounds the cost of a search, since every keyword is matched against every room.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// A search.
+/// A parsed search request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChannelSearch {
-    /// Words in small letters. A room must have all of them; without any, all rooms are found.
+    /// Lowercase keywords, all of which must match. An empty list matches every room.
     words: Vec<String>,
     in_address: bool,
     in_name: bool,
     in_description: bool,
 }
 
-/// A room in the results.
+/// A room in the search results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Channel {
-    /// The address.
+    /// The room's JID.
     pub address: Jid,
-    /// Name for people.
+    /// Display name.
     pub name: String,
-    /// Description for people; empty: none.
+    /// Human-readable description, or empty if there is none.
     pub description: String,
-    /// Language of the discussions; empty: unknown.
+    /// The room's language, or empty if unknown.
     pub language: String,
-    /// Whether everybody can enter it without a password.
+    /// Whether anyone can join without a password.
     pub is_open: bool,
-    /// Whether the occupants see each other's real addresses.
+    /// Whether occupants can see each other's real JIDs.
     pub is_non_anonymous: bool,
 }
 
 impl ChannelSearch {
-    /// Parses `<search/>`. Returns `None` if it asks for the form.
+    /// Parses `<search/>`. Returns `None` if the client is requesting the search form.
     ///
     /// # Errors
-    /// If the form has no words, or asks for another order.
+    /// Fails if the keywords are missing, invalid or combined with `all`, or if the sort key is unsupported.
     pub fn parse(search: &Element) -> Result<Option<Self>, StanzaError> {
         let Some(form) = Form::find_in(search) else {
             return Ok(None);
         };
-        // COMPAT(Converse.js, 14): it names the key without its namespace.
+        // COMPAT(Converse.js, 14): sends the sort key without its namespace.
         if form.get("key").is_some_and(|key| key != BY_ADDRESS && key != "address") {
             return Err(refusal(Condition::FeatureNotImplemented, "invalid-sort-key"));
         }
@@ -64,7 +64,7 @@ impl ChannelSearch {
         }))
     }
 
-    /// Whether a room has all words.
+    /// Returns whether every keyword occurs in at least one of the searched fields.
     #[must_use]
     pub fn matches(&self, channel: &Channel) -> bool {
         let texts = [
@@ -80,7 +80,7 @@ impl ChannelSearch {
 }
 
 impl Channel {
-    /// Converts the room to XML.
+    /// Builds the `<item/>` for a search result.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let anonymity = match self.is_non_anonymous {
@@ -92,7 +92,7 @@ impl Channel {
             ("description", self.description.as_str()),
             ("language", self.language.as_str()),
             ("service-type", "xep-0045"),
-            // Clients only look whether the element is there.
+            // Clients only check for the element's presence, so omit it rather than send "false".
             ("is-open", if self.is_open { "true" } else { "" }),
             ("anonymity-mode", anonymity),
         ];
@@ -103,16 +103,16 @@ impl Channel {
     }
 }
 
-/// Creates `<search/>` with the form.
+/// Builds the `<search/>` response that carries the search form.
 #[must_use]
 pub fn channel_search_form() -> Element {
     let yes_or_no =
         |var: &str, label: &str, default: &str| Field::new(var, FieldKind::Boolean).label(label).value(default);
     let order = Field::new("key", FieldKind::ListSingle)
-        .label("Order")
+        .label("Sort by")
         .value(BY_ADDRESS);
     let form = Form::of_type(FormKind::Form, PARAMS)
-        .field(Field::new("q", FieldKind::TextSingle).label("Words"))
+        .field(Field::new("q", FieldKind::TextSingle).label("Keywords"))
         .field(yes_or_no("all", "All rooms", "false"))
         .field(yes_or_no("sinname", "Search in names", "true"))
         .field(yes_or_no("sindescription", "Search in descriptions", "true"))
@@ -121,7 +121,7 @@ pub fn channel_search_form() -> Element {
     Element::new("search", ns::CHANNEL_SEARCH).child(form.to_element())
 }
 
-/// The words in the form; none if it asks for all rooms.
+/// Extracts the keywords from the form. The list is empty if the client requested all rooms.
 fn words(form: &Form) -> Result<Vec<String>, StanzaError> {
     let text = form.get("q").unwrap_or_default().to_lowercase();
     let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
@@ -146,7 +146,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// Parses a search with these fields, such as `q=cave;all=0`.
+    /// Parses a search from a compact field list such as `q=cave;all=0`.
     fn search(fields: &str) -> Result<Option<ChannelSearch>, StanzaError> {
         let fields = fields.split(';').filter_map(|field| field.split_once('='));
         let fields = fields.map(|(var, value)| Field::new(var, FieldKind::TextSingle).value(value));

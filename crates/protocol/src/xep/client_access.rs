@@ -1,38 +1,38 @@
-//! XEP-0494: Client Access Management. The list of clients that can log in to an account.
+//! XEP-0494: Client Access Management, which lists the clients that have access to an account.
 
 use jiff::Timestamp;
 
 use super::datetime;
 use crate::{Element, ns};
 
-/// A client in the list.
+/// A client that has access to the account.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Client {
-    /// Id for requests.
+    /// Identifies the client in later requests.
     pub id: String,
-    /// Whether it has a session.
+    /// Whether the client currently has a session.
     pub is_connected: bool,
-    /// Time of the first login.
+    /// When the client first logged in.
     pub first_seen: Timestamp,
-    /// Time of the last use.
+    /// When the client was last used.
     pub last_seen: Timestamp,
-    /// Whether it knows the password.
+    /// Whether the client knows the account password.
     pub knows_password: bool,
-    /// Whether it has a token for later logins (XEP-0484).
+    /// Whether the client holds a FAST token (XEP-0484).
     pub has_token: bool,
-    /// Name or URL of its software.
+    /// Name or URL of the client software.
     pub software: Option<String>,
-    /// Name of the device.
+    /// Human-readable device name.
     pub device: Option<String>,
 }
 
-/// The answer to `<list/>`.
+/// Builds the response to `<list/>`.
 #[must_use]
 pub fn clients(clients: &[Client]) -> Element {
     leaf("clients").children_from(clients.iter().map(Client::to_element))
 }
 
-/// Application-specific error for a client that can log in again, because it knows the password.
+/// Builds the application-specific error for revoking a client that knows the password and could simply log in again.
 #[must_use]
 pub fn password_reset_required() -> Element {
     leaf("password-reset-required")

@@ -1,14 +1,14 @@
-//! XEP-0050: Ad-Hoc Commands. Commands that an entity offers, executed step by step with forms.
+//! XEP-0050: Ad-Hoc Commands, which are multi-step workflows driven by data forms.
 
 use super::data_forms::Form;
 use crate::{Condition, Element, StanzaError, ns};
 
-/// Received `<command/>`.
+/// A `<command/>` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// Node of the command.
+    /// Identifies the command to run.
     pub node: String,
-    /// Session id of a running command; `None` for the first request.
+    /// Session ID of a command in progress, or `None` in the first request.
     pub session: Option<String>,
     /// Requested action.
     pub action: Action,
@@ -31,16 +31,16 @@ pub enum Action {
     Complete,
 }
 
-/// `<command/>` sent as a response.
+/// A `<command/>` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
-    /// Node of the command.
+    /// Identifies the command being run.
     pub node: String,
-    /// Session id for the next request.
+    /// Session ID to include in the next request.
     pub session: String,
-    /// Status of the command.
+    /// Whether the command has finished or needs more input.
     pub status: Status,
-    /// Notes for a person.
+    /// Messages to show to the user.
     pub notes: Vec<Note>,
     /// Form to fill in, or the result.
     pub form: Option<Form>,
@@ -49,25 +49,25 @@ pub struct Response {
 /// Status of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// A form must be filled in.
+    /// The command is waiting for a form to be submitted.
     Executing {
         /// Whether there is a previous step.
         has_prev: bool,
         /// Whether this is the last step.
         is_last: bool,
     },
-    /// The command is finished.
+    /// The command has finished.
     Completed,
-    /// The command was cancelled.
+    /// The command was canceled.
     Canceled,
 }
 
-/// Note for a person.
+/// A human-readable message attached to a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// Whether it reports an error.
+    /// Whether the note's type is `error` rather than `info`.
     pub is_error: bool,
-    /// Text of the note.
+    /// The message to display.
     pub text: String,
 }
 
@@ -75,7 +75,7 @@ impl Command {
     /// Parses the payload of an IQ.
     ///
     /// # Errors
-    /// `bad-request` if the node is missing or the action is unknown.
+    /// Returns `bad-request` if the `node` attribute is missing or the action is unknown.
     pub fn parse(command: &Element) -> Result<Self, StanzaError> {
         let action = match command.get("action") {
             None | Some("execute") => Action::Execute,
@@ -124,20 +124,20 @@ impl Status {
         }
     }
 
-    /// Allowed next actions. `cancel` is always allowed and not listed.
+    /// Builds the list of allowed next actions. `cancel` is always implicitly allowed.
     fn actions(self) -> Option<Element> {
         let Self::Executing { has_prev, is_last } = self else {
             return None;
         };
         let default = if is_last { "complete" } else { "next" };
-        let names = ["prev"].into_iter().filter(|_| has_prev).chain([default]);
+        let names = has_prev.then_some("prev").into_iter().chain([default]);
         let actions = Element::new("actions", ns::COMMANDS).attr("execute", default);
         Some(actions.children_from(names.map(|name| Element::new(name, ns::COMMANDS))))
     }
 }
 
 impl Note {
-    /// Creates a note about a success.
+    /// Creates an informational note.
     #[must_use]
     pub fn info(text: impl Into<String>) -> Self {
         Self {
@@ -146,7 +146,7 @@ impl Note {
         }
     }
 
-    /// Creates a note about an error.
+    /// Creates an error note.
     #[must_use]
     pub fn error(text: impl Into<String>) -> Self {
         Self {
@@ -156,14 +156,14 @@ impl Note {
     }
 }
 
-/// `bad-request` with an application-specific condition of XEP-0050 §4: `bad-action`, `bad-payload`, `bad-sessionid` or
-/// `malformed-action`.
+/// Builds a `bad-request` error with an application-specific condition from XEP-0050 §4: `bad-action`, `bad-payload`,
+/// `bad-sessionid` or `malformed-action`.
 #[must_use]
 pub fn refusal(condition: &'static str) -> StanzaError {
     StanzaError::new(Condition::BadRequest).with_application(Element::new(condition, ns::COMMANDS))
 }
 
-/// Error for a session that has expired.
+/// Builds the error for an expired command session.
 #[must_use]
 pub fn expired() -> StanzaError {
     StanzaError::new(Condition::NotAllowed).with_application(Element::new("session-expired", ns::COMMANDS))

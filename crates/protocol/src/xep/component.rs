@@ -1,16 +1,16 @@
-//! XEP-0114: Jabber Component Protocol. A component proves that it knows its secret.
+//! XEP-0114: Jabber Component Protocol. A component authenticates by hashing a shared secret with the stream ID.
 
 use data_encoding::HEXLOWER;
 use sha1::{Digest, Sha1};
 use subtle::ConstantTimeEq;
 
-/// Returns the content of `<handshake/>` (§3): the hash of the stream's id and the secret.
+/// Computes the content of `<handshake/>` (§3): the hex-encoded SHA-1 hash of the stream ID and the secret.
 #[must_use]
 pub fn handshake(stream_id: &str, secret: &str) -> String {
     HEXLOWER.encode(&Sha1::new().chain_update(stream_id).chain_update(secret).finalize())
 }
 
-/// Whether a component has sent the handshake that this secret gives.
+/// Returns whether `claimed` is the correct handshake. The comparison is constant-time.
 #[must_use]
 pub fn is_handshake(claimed: &str, stream_id: &str, secret: &str) -> bool {
     let expected = handshake(stream_id, secret);

@@ -1,4 +1,4 @@
-//! XEP-0004: Data Forms. Forms, submitted values and result tables.
+//! XEP-0004: Data Forms, including submissions and result tables.
 
 use crate::{Element, ns};
 
@@ -6,22 +6,22 @@ mod field;
 
 pub use field::{Field, FieldKind};
 
-/// `<x/>` in `jabber:x:data`.
+/// A data form (`<x xmlns='jabber:x:data'/>`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Form {
-    /// Type of the form.
+    /// The `type` attribute.
     pub kind: FormKind,
-    /// Title.
+    /// Human-readable title.
     pub title: Option<String>,
-    /// Instructions for a person.
+    /// Human-readable instructions for filling in the form.
     pub instructions: Vec<String>,
-    /// Fields with questions or submitted values.
+    /// The fields to fill in, or the submitted values.
     pub fields: Vec<Field>,
     /// Columns of a result table.
     pub reported: Vec<Field>,
     /// Rows of a result table.
     pub items: Vec<Vec<Field>>,
-    /// Elements of other namespaces, which some XEPs put into a form.
+    /// Child elements in other namespaces, which some XEPs embed in forms.
     pub others: Vec<Element>,
 }
 
@@ -86,33 +86,36 @@ impl Form {
         self
     }
 
-    /// `FORM_TYPE` of the form (XEP-0068 §3). The field must be hidden, but submitted forms may omit the field type.
+    /// Returns the `FORM_TYPE` (XEP-0068 §3). The field must be `hidden`, except in submitted forms, which may omit
+    /// field types.
     #[must_use]
     pub fn form_type(&self) -> Option<&str> {
         let field = self.find("FORM_TYPE")?;
-        let is_valid = field.kind == Some(FieldKind::Hidden) || self.kind == FormKind::Submit;
-        field.values.first().filter(|_| is_valid).map(String::as_str)
+        if field.kind != Some(FieldKind::Hidden) && self.kind != FormKind::Submit {
+        return None;
+        }
+        field.values.first().map(String::as_str)
     }
 
-    /// Field with this name.
+    /// Returns the field named `var`.
     #[must_use]
     pub fn find(&self, var: &str) -> Option<&Field> {
         self.fields.iter().find(|field| field.var.as_deref() == Some(var))
     }
 
-    /// First value of the field with this name.
+    /// Returns the first value of the field `var`.
     #[must_use]
     pub fn get(&self, var: &str) -> Option<&str> {
         self.find(var)?.values.first().map(String::as_str)
     }
 
-    /// All values of the field with this name.
+    /// Returns all values of the field `var`, or an empty slice if there is no such field.
     #[must_use]
     pub fn values(&self, var: &str) -> &[String] {
         self.find(var).map_or(&[], |field| &field.values)
     }
 
-    /// Value of a boolean field; `None` if it is missing or invalid.
+    /// Returns the value of a boolean field, or `None` if it is missing or invalid.
     #[must_use]
     pub fn get_bool(&self, var: &str) -> Option<bool> {
         match self.get(var)? {
@@ -136,7 +139,7 @@ impl Form {
             .children_from(self.others.iter().cloned())
     }
 
-    /// Parses a form; `None` for any other element or an unknown type.
+    /// Parses a form. Returns `None` if `element` is not a form or has an unknown type.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if !element.is("x", ns::DATA_FORMS) {
@@ -160,7 +163,7 @@ impl Form {
         })
     }
 
-    /// Parses the first form among the children of a payload.
+    /// Parses the first form among `payload`'s children.
     #[must_use]
     pub fn find_in(payload: &Element) -> Option<Self> {
         payload.elements().find_map(Self::parse)

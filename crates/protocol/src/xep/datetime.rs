@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-/// Formats a time in UTC with up to six decimals, as needed: `2002-09-10T23:08:25Z`.
+/// Formats a timestamp in UTC, such as `2002-09-10T23:08:25Z`, adding milliseconds or microseconds only when needed.
 #[must_use]
 pub fn format(time: Timestamp) -> String {
     match time.subsec_microsecond() {
@@ -15,7 +15,7 @@ pub fn format(time: Timestamp) -> String {
 /// Parses `CCYY-MM-DDThh:mm:ss[.sss]TZD` (XEP-0082 §3.2).
 #[must_use]
 pub fn parse(text: &str) -> Option<Timestamp> {
-    // The library accepts many more formats than the XEP.
+    // jiff accepts many formats that the XEP does not, so check the syntax first.
     has_format(text.as_bytes()).then(|| text.parse().ok()).flatten()
 }
 
@@ -33,7 +33,7 @@ fn has_format(text: &[u8]) -> bool {
         && (zone == b"Z" || has_pattern(zone, b"+00:00") || has_pattern(zone, b"-00:00"))
 }
 
-/// Compares a text with a pattern in which `0` stands for any digit.
+/// Matches `text` against a pattern in which `0` stands for any digit.
 fn has_pattern(text: &[u8], pattern: &[u8]) -> bool {
     text.len() == pattern.len()
         && text.iter().zip(pattern).all(|(byte, expected)| match expected {
@@ -79,7 +79,7 @@ mod tests {
             (1_031_699_305_000_001, "2002-09-10T23:08:25.000001Z"),
             (-14_159_025_000_000, "1969-07-21T02:56:15Z"),
         ] {
-            let time = Timestamp::from_microsecond(micros).expect("the table has valid times");
+            let time = Timestamp::from_microsecond(micros).expect("test timestamps are in range");
             assert_eq!(format(time), text);
             assert_eq!(parse(text), Some(time));
         }

@@ -1,23 +1,23 @@
-//! XEP-0203: Delayed Delivery. Original time of a stanza that is delivered later.
+//! XEP-0203: Delayed Delivery, which records when a delayed stanza was originally sent.
 
 use jiff::Timestamp;
 
 use super::datetime;
 use crate::{Element, Jid, ns};
 
-/// `<delay/>`.
+/// A `<delay/>` element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delay {
     /// Entity that stored the stanza.
     pub from: Option<Jid>,
-    /// Time at which the stanza was sent originally.
+    /// When the stanza was originally sent.
     pub stamp: Timestamp,
     /// Reason for the delay.
     pub reason: Option<String>,
 }
 
 impl Delay {
-    /// Creates a delay with this entity and original time.
+    /// Creates a delay attributed to `from`.
     #[must_use]
     pub fn new(from: Jid, stamp: Timestamp) -> Self {
         Self {
@@ -27,7 +27,7 @@ impl Delay {
         }
     }
 
-    /// Creates a delay without an entity.
+    /// Creates a delay with only a timestamp.
     #[must_use]
     pub fn at(stamp: Timestamp) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl Delay {
         }
     }
 
-    /// Parses a delay; `None` for any other element or an invalid time.
+    /// Parses a `<delay/>`. Returns `None` for any other element, or if the timestamp is invalid.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if !element.is("delay", ns::DELAY) {

@@ -1,5 +1,7 @@
-//! XEP-0220: Server Dialback, with the keys of XEP-0185. A server proves its domain with a key, which the receiving
-//! server has checked at the address of that domain.
+//! XEP-0220: Server Dialback, with key generation per XEP-0185.
+//!
+//! The originating server claims a domain by sending a key. The receiving server accepts the claim only after that
+//! domain's authoritative server has confirmed the key.
 
 use data_encoding::HEXLOWER;
 use hmac::{Hmac, KeyInit, Mac};
@@ -8,64 +10,64 @@ use subtle::ConstantTimeEq;
 
 use crate::{Element, Jid, StanzaError, ns, stream::writer};
 
-/// Domains at both ends of a dialback element, normalised.
+/// The normalized `from` and `to` domains of a dialback element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Domains {
-    /// Domain of the server that has sent the element.
+    /// The sender's domain.
     pub from: String,
-    /// Domain of its recipient.
+    /// The recipient's domain.
     pub to: String,
 }
 
-/// Element of the exchange.
+/// A dialback request or response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Dialback {
     /// `<db:result/>` with a key: the sender claims its domain (§2.1.1).
     Claim {
-        /// The claimed domain, and that of the receiving server.
+        /// From the claimed domain to the receiving server.
         domains: Domains,
-        /// The key.
+        /// The dialback key that backs the claim.
         key: String,
     },
-    /// `<db:result/>` with a type: the answer to a claim (§2.1.2).
+    /// `<db:result/>` with a type: the response to a claim (§2.1.2).
     ClaimAnswer {
-        /// The domain of the receiving server, and the claimed one.
+        /// From the receiving server to the claimed domain.
         domains: Domains,
-        /// Result of the check.
+        /// Whether the claim was accepted.
         outcome: Outcome,
     },
-    /// `<db:verify/>` with a key: the receiving server asks about a claim (§2.2.1).
+    /// `<db:verify/>` with a key: the receiving server asks the authoritative server to verify a claim (§2.2.1).
     Verify {
-        /// The domain of the receiving server, and the claimed one.
+        /// From the receiving server to the claimed domain.
         domains: Domains,
-        /// ID of the stream with the claim.
+        /// ID of the stream on which the claim was made.
         id: String,
-        /// The key of the claim.
+        /// The key to verify.
         key: String,
     },
-    /// `<db:verify/>` with a type: the answer to a verification (§2.2.2).
+    /// `<db:verify/>` with a type: the response to a verification request (§2.2.2).
     VerifyAnswer {
-        /// The claimed domain, and that of the receiving server.
+        /// From the claimed domain to the receiving server.
         domains: Domains,
-        /// ID of the stream with the claim.
+        /// ID of the stream on which the claim was made.
         id: String,
-        /// Result of the check.
+        /// Whether the key is valid.
         outcome: Outcome,
     },
 }
 
-/// Result of checking a key.
+/// The result of verifying a dialback key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The key is valid.
     Valid,
     /// The key is not valid.
     Invalid,
-    /// The key was not checked (§2.4).
+    /// The key could not be verified (§2.4).
     Error(StanzaError),
 }
 
-/// Returns the key for a stream (XEP-0185 §3). `receiving` gets the key, `originating` is the domain that it proves.
+/// Generates the key that authenticates the `originating` domain to the `receiving` domain on one stream (XEP-0185 §3).
 #[must_use]
 pub fn key(secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -> String {
     let secret = HEXLOWER.encode(&Sha256::digest(secret));
@@ -74,7 +76,7 @@ pub fn key(secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -
     HEXLOWER.encode(&mac.finalize().into_bytes())
 }
 
-/// Whether `claimed` is the key that this secret gives.
+/// Returns whether `claimed` is the correct key for these parameters. The comparison is constant-time.
 #[must_use]
 pub fn is_key(claimed: &str, secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -> bool {
     let expected = key(secret, receiving, originating, stream_id);
@@ -82,7 +84,7 @@ pub fn is_key(claimed: &str, secret: &[u8], receiving: &str, originating: &str, 
 }
 
 impl Domains {
-    /// The same domains in the other direction, for an answer.
+    /// Swaps `from` and `to`, for a response.
     #[must_use]
     pub fn reversed(self) -> Self {
         Self {
@@ -126,7 +128,8 @@ impl Outcome {
 }
 
 impl Dialback {
-    /// Parses an element; `None` if it is another one, or if an address is missing or wrong.
+    /// Parses a dialback element. Returns `None` for any other element, or if a required attribute is missing or
+    /// invalid.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if element.ns != ns::DIALBACK {
@@ -158,15 +161,18 @@ impl Dialback {
         })
     }
 
-    /// The element for a stream that declares the prefix `db`. Some servers require that prefix.
+    /// Serializes the element using the `db` prefix declared in the stream header, since some servers require that
+    /// prefix.
     #[must_use]
     pub fn to_xml(&self) -> Vec<u8> {
+        // `content` is `Err(key)` for a request and `Ok(outcome)` for a response.
         let (tag, domains, id, content) = match self {
             Self::Claim { domains, key } => ("db:result", domains, None, Err(key)),
             Self::ClaimAnswer { domains, outcome } => ("db:result", domains, None, Ok(outcome)),
             Self::Verify { domains, id, key } => ("db:verify", domains, Some(id), Err(key)),
             Self::VerifyAnswer { domains, id, outcome } => ("db:verify", domains, Some(id), Ok(outcome)),
         };
+
         let mut out = format!("<{tag}").into_bytes();
         writer::attribute(&mut out, "from", &domains.from);
         writer::attribute(&mut out, "to", &domains.to);

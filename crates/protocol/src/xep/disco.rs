@@ -1,4 +1,4 @@
-//! XEP-0030: Service Discovery, and the hash of XEP-0115: Entity Capabilities.
+//! XEP-0030: Service Discovery, and the verification string from XEP-0115: Entity Capabilities.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sha1::{Digest, Sha1};
@@ -6,12 +6,12 @@ use sha1::{Digest, Sha1};
 use super::data_forms::Form;
 use crate::{Element, Jid, ns};
 
-/// `<query/>` in `disco#info`.
+/// A `disco#info` payload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Info {
-    /// Node of the entity.
+    /// The disco node being queried, if any.
     pub node: Option<String>,
-    /// Identities of the entity.
+    /// What kinds of entity this is.
     pub identities: Vec<Identity>,
     /// Supported features, as namespaces.
     pub features: Vec<String>,
@@ -19,7 +19,7 @@ pub struct Info {
     pub forms: Vec<Form>,
 }
 
-/// Identity of an entity.
+/// An `<identity/>`, which describes what kind of entity a JID represents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     /// Category, such as `server` or `conference`.
@@ -28,43 +28,43 @@ pub struct Identity {
     pub kind: String,
     /// Language of the name.
     pub lang: Option<String>,
-    /// Name for a person.
+    /// Human-readable name.
     pub name: Option<String>,
 }
 
-/// `<query/>` in `disco#items`.
+/// A `disco#items` payload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Items {
-    /// Node of the entity.
+    /// The disco node being queried, if any.
     pub node: Option<String>,
-    /// Items of the entity.
+    /// The items associated with the entity or disco node.
     pub items: Vec<Item>,
 }
 
-/// Item of an entity.
+/// An entry in a `disco#items` result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
-    /// Address of the item.
+    /// The JID at which the item can be queried.
     pub jid: Jid,
-    /// Node at that address.
+    /// The disco node under `jid`, if any.
     pub node: Option<String>,
-    /// Name for a person.
+    /// Human-readable name.
     pub name: Option<String>,
 }
 
-/// `<c/>` of XEP-0115: Entity Capabilities.
+/// An entity capabilities `<c/>` element (XEP-0115).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caps {
     /// Name of the hash function; absent in the legacy format, which cannot be verified.
     pub hash: Option<String>,
-    /// URI of the software.
+    /// URI that identifies the software.
     pub node: String,
     /// Verification string: the hash of the capabilities.
     pub ver: String,
 }
 
 impl Info {
-    /// Converts the information to XML.
+    /// Builds the `<query/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let identities = self.identities.iter().map(|identity| {
@@ -82,7 +82,7 @@ impl Info {
             .children_from(self.forms.iter().map(Form::to_element))
     }
 
-    /// Parses information; `None` for any other element.
+    /// Parses a `disco#info` query. Returns `None` for any other element.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if !element.is("query", ns::DISCO_INFO) {
@@ -97,9 +97,10 @@ impl Info {
         })
     }
 
-    /// Verification string (XEP-0115 §5.1) with SHA-1. `None` if the information is ill-formed (§5.4): an identity,
-    /// feature or
-    /// form occurs twice, or a form has several types.
+    /// Computes the SHA-1 verification string (XEP-0115 §5.1).
+    ///
+    /// Returns `None` if the payload is ill-formed (§5.4), meaning that it has a duplicate identity, feature or form,
+    /// or a form with more than one `FORM_TYPE`.
     #[must_use]
     pub fn verification(&self) -> Option<String> {
         Some(STANDARD.encode(Sha1::digest(self.hash_input()?)))
@@ -113,6 +114,7 @@ impl Info {
         for feature in sorted(self.features.iter().cloned())? {
             append(&mut text, &feature);
         }
+
         let mut forms = Vec::new();
         for form in self.forms.iter().filter(|form| form.form_type().is_some()) {
             forms.push((form.form_type()?, form_text(form)?));
@@ -126,7 +128,7 @@ impl Info {
     }
 }
 
-/// Sorts by bytes (RFC 4790 §9.3); `None` if a text occurs twice.
+/// Sorts strings by octet value (RFC 4790 §9.3). Returns `None` if there are duplicates.
 fn sorted(texts: impl Iterator<Item = String>) -> Option<Vec<String>> {
     let mut texts: Vec<_> = texts.collect();
     texts.sort_unstable();
@@ -146,6 +148,7 @@ fn form_text(form: &Form) -> Option<String> {
     if types.map(|field| field.values.len()).sum::<usize>() != 1 {
         return None;
     }
+
     let mut text = String::new();
     append(&mut text, form.form_type()?);
     let mut fields: Vec<_> = form
@@ -164,7 +167,7 @@ fn form_text(form: &Form) -> Option<String> {
 }
 
 impl Identity {
-    /// Creates an identity with a name and without a language.
+    /// Creates a named identity with no language tag.
     #[must_use]
     pub fn new(category: &str, kind: &str, name: &str) -> Self {
         Self {
@@ -192,7 +195,7 @@ impl Identity {
 }
 
 impl Items {
-    /// Converts the items to XML.
+    /// Builds the `<query/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let items = self.items.iter().map(|item| {
@@ -206,7 +209,7 @@ impl Items {
             .children_from(items)
     }
 
-    /// Parses items; `None` for any other element. Items without a valid address are left out.
+    /// Parses a `disco#items` query, skipping items without a valid JID. Returns `None` for any other element.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if !element.is("query", ns::DISCO_ITEMS) {
@@ -231,7 +234,7 @@ impl Item {
 }
 
 impl Caps {
-    /// Converts the capabilities to XML.
+    /// Builds the `<c/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         Element::new("c", ns::CAPS)
@@ -240,7 +243,7 @@ impl Caps {
             .attr("ver", &self.ver)
     }
 
-    /// Parses capabilities; `None` for any other element or if an attribute is missing.
+    /// Parses a `<c/>` element. Returns `None` for any other element, or if `node` or `ver` is missing.
     #[must_use]
     pub fn parse(element: &Element) -> Option<Self> {
         if !element.is("c", ns::CAPS) {

@@ -1,4 +1,5 @@
-//! XEP-0215: External Service Discovery. STUN and TURN servers, which clients need for calls, and credentials for them.
+//! XEP-0215: External Service Discovery, which gives clients the STUN and TURN servers and credentials they need for
+//! calls.
 
 use std::{fmt, net::Ipv6Addr, str::FromStr};
 
@@ -7,27 +8,28 @@ use jiff::Timestamp;
 
 use crate::{Element, sasl::scram::Hash};
 
-/// A STUN or TURN server. Its text is a URI as in RFC 7064 and RFC 7065: `turn:turn.example.org:3478?transport=udp`.
+/// A STUN or TURN server. Its string form is an RFC 7064 or RFC 7065 URI, such as
+/// `turn:turn.example.org:3478?transport=udp`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExternalService {
-    /// Protocol of the server.
+    /// The protocol that the server speaks.
     pub kind: ServiceKind,
     /// Domain name or IP address.
     pub host: String,
-    /// Port.
+    /// Port number, which defaults to 3478, or 5349 with TLS.
     pub port: u16,
-    /// Transport protocol below STUN, TURN or TLS.
+    /// The underlying transport protocol.
     pub transport: Transport,
 }
 
 /// Protocol of an external service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceKind {
-    /// Finds out a client's public address (RFC 8489).
+    /// Lets a client discover its public IP address (RFC 8489).
     Stun,
     /// STUN over TLS or DTLS.
     Stuns,
-    /// Relays calls (RFC 8656).
+    /// Relays call media (RFC 8656).
     Turn,
     /// TURN over TLS or DTLS.
     Turns,
@@ -36,15 +38,15 @@ pub enum ServiceKind {
 /// Transport protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// UDP.
+    /// The default for `stun` and `turn`.
     Udp,
-    /// TCP.
+    /// The default for `stuns` and `turns`.
     Tcp,
 }
 
-/// Error for a text that is not the URI of a STUN or TURN server.
+/// The error returned for an invalid STUN or TURN URI.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not of the form \"turn:<host>[:<port>][?transport=udp]\", with turn, turns, stun or stuns")]
+#[error("invalid URI {0:?}: expected \"turn:<host>[:<port>][?transport=udp]\" (or turns:, stun:, stuns:)")]
 pub struct BadExternalService(String);
 
 /// Credentials for TURN servers that share a secret with this server.
@@ -52,20 +54,20 @@ pub struct BadExternalService(String);
 pub struct Credentials {
     /// `<expiry>:<account>`.
     pub username: String,
-    /// Signature of the user name.
+    /// Base64-encoded HMAC of the username.
     pub password: String,
-    /// End of validity.
+    /// When the credentials expire.
     pub expires: Timestamp,
 }
 
 impl ExternalService {
-    /// Whether clients need credentials, if the server has a secret.
+    /// Returns whether this is a TURN server, which requires credentials if a shared secret is configured.
     #[must_use]
     pub fn is_relay(&self) -> bool {
         matches!(self.kind, ServiceKind::Turn | ServiceKind::Turns)
     }
 
-    /// Converts the service to XML, in the namespace of the request.
+    /// Builds the `<service/>` element. `namespace` should match that of the request.
     #[must_use]
     pub fn to_element(&self, namespace: &str) -> Element {
         Element::new("service", namespace)
@@ -79,7 +81,7 @@ impl ExternalService {
 impl ServiceKind {
     const ALL: [Self; 4] = [Self::Stun, Self::Stuns, Self::Turn, Self::Turns];
 
-    /// Type in XML and scheme of the URI.
+    /// Returns the URI scheme, which is also the XML `type` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -90,7 +92,7 @@ impl ServiceKind {
         }
     }
 
-    /// Port and transport of a URI without them.
+    /// Returns the default port and transport for this scheme.
     fn defaults(self) -> (u16, Transport) {
         match self {
             Self::Stun | Self::Turn => (3478, Transport::Udp),
@@ -100,7 +102,7 @@ impl ServiceKind {
 }
 
 impl Transport {
-    /// Name in XML and in URIs.
+    /// Returns the name used in XML and in URIs.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -111,8 +113,8 @@ impl Transport {
 }
 
 impl Credentials {
-    /// Credentials for an account until `expires`. TURN servers check them with the same secret,
-    /// without asking this server (draft-uberti-behave-turn-rest-00 §2.2).
+    /// Issues credentials for `account` that are valid until `expires`. A TURN server verifies them with the shared
+    /// secret, without contacting us (draft-uberti-behave-turn-rest-00 §2.2).
     #[must_use]
     pub fn new(secret: &str, account: &str, expires: Timestamp) -> Self {
         let username = format!("{}:{account}", expires.as_second());
@@ -173,7 +175,7 @@ fn parse(text: &str) -> Option<ExternalService> {
     })
 }
 
-/// Parses `<host>[:<port>]`. An IPv6 address is in brackets.
+/// Parses `<host>[:<port>]`. An IPv6 address must be enclosed in brackets.
 fn parse_address(text: &str) -> Option<(String, Option<u16>)> {
     let (host, port) = match text.strip_prefix('[') {
         Some(text) => {
@@ -192,7 +194,7 @@ fn parse_address(text: &str) -> Option<(String, Option<u16>)> {
     (port > 0).then_some((host, Some(port)))
 }
 
-/// Whether the text is an IPv4 address or a domain name in ASCII.
+/// Returns whether `text` is an IPv4 address or an ASCII domain name.
 fn is_host(text: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
@@ -213,7 +215,7 @@ mod tests {
             ("turn:192.0.2.1:80?transport=tcp", "turn:192.0.2.1:80?transport=tcp"),
             ("stuns:[2001:DB8::1]", "stuns:[2001:db8::1]:5349?transport=tcp"),
         ] {
-            let service = text.parse::<ExternalService>().expect("the table has valid URIs");
+            let service = text.parse::<ExternalService>().expect("test URIs are valid");
             assert_eq!(service.to_string(), full);
             assert_eq!(full.parse(), Ok(service));
         }
@@ -250,7 +252,7 @@ mod tests {
         let credentials = Credentials::new("north", "romeo@montague.lit", Timestamp::constant(1_433_895_918, 0));
         assert_eq!(credentials.username, "1433895918:romeo@montague.lit");
         assert_eq!(credentials.password, "EECLEmHEzJEMHf8pMa238JbOXF0=");
-        let service: ExternalService = "turn:example.org".parse().expect("it is valid");
+        let service: ExternalService = "turn:example.org".parse().expect("URI is valid");
         assert_eq!(
             credentials
                 .add_to(service.to_element(ns::EXTERNAL_SERVICES))

@@ -1,12 +1,12 @@
-//! XEP-0297: Stanza Forwarding. A stanza inside another one: copies of messages, and results from an archive.
+//! XEP-0297: Stanza Forwarding, which embeds one stanza in another. Used by carbons and MAM results.
 
 use super::delay::Delay;
 use crate::{Child, Element, Stanza, ns};
 
-/// Space for the tags around the stanza, in bytes.
+/// Capacity reserved for the enclosing tags.
 const TAGS_BYTES: usize = 256;
 
-/// Puts `<forwarded/>` with a stanza into `wrapper`, which has no content. `delay` is the time at which the stanza was
+/// Nests `stanza` in a `<forwarded/>` inside `wrapper`, which must be empty. `delay` records when the stanza was
 /// received.
 #[must_use]
 pub fn wrap(wrapper: &Element, delay: Option<&Delay>, stanza: &Stanza) -> Child {
@@ -23,15 +23,15 @@ pub fn wrap(wrapper: &Element, delay: Option<&Delay>, stanza: &Stanza) -> Child 
     Child::from_canonical(xml.into())
 }
 
-/// Appends the first tag of an element that has no content yet.
+/// Appends just the start tag of `element`, which must be empty.
 fn open(xml: &mut Vec<u8>, element: &Element, parent_ns: &str) {
     element.write(xml, parent_ns);
-    // The writer has closed it with `/>`.
+    // Turn the self-closing `/>` into `>`.
     xml.truncate(xml.len() - 2);
     xml.push(b'>');
 }
 
-/// The stanza in `<forwarded/>` inside this element, and the time at which it was received.
+/// Extracts the forwarded stanza from `wrapper`, along with the delay that records when it was received.
 #[must_use]
 pub fn unwrap(wrapper: &Element) -> Option<(Stanza, Option<Delay>)> {
     let forwarded = wrapper.find("forwarded", ns::FORWARD)?;

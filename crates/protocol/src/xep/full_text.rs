@@ -1,12 +1,12 @@
-//! XEP-0431: Full Text Search in MAM. A query of an archive can ask for messages with certain words.
+//! XEP-0431: Full Text Search in MAM, which adds a keyword filter to archive queries.
 
 use crate::{Child, Kind, Stanza, ns};
 
-/// Name of the field in a query's form (§3.1).
+/// Name of the search field in the query form (§3.1).
 pub const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
 
-/// Text by which a stored message is found; `None` if it has none. The body of an encrypted message says only that the
-/// message is encrypted.
+/// Extracts the subject and body of a stored message for indexing. Returns `None` if it has neither, or if it is
+/// encrypted, in which case the body is only a placeholder.
 #[must_use]
 pub fn searchable_text(xml: &[u8]) -> Option<String> {
     let message = Stanza::parse(xml).ok()?;

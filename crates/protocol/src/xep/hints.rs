@@ -1,8 +1,8 @@
-//! XEP-0334: Message Processing Hints. Requests of the sender about storing and copying a message.
+//! XEP-0334: Message Processing Hints, which let a sender influence how a message is stored and copied.
 
 use crate::{Element, Stanza, ns};
 
-/// Processing hint; a message may have several.
+/// A processing hint. A message may carry several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Hint {
     /// Do not archive the message permanently.
@@ -19,7 +19,7 @@ impl Hint {
     /// All hints.
     pub const ALL: [Self; 4] = [Self::NoPermanentStore, Self::NoStore, Self::NoCopy, Self::Store];
 
-    /// Name of the element.
+    /// Returns the hint's element name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -30,7 +30,7 @@ impl Hint {
         }
     }
 
-    /// Whether the message has this hint.
+    /// Returns whether `message` carries this hint.
     #[must_use]
     pub fn is_in(self, message: &Stanza) -> bool {
         message.has(self.as_str(), ns::HINTS)

@@ -1,4 +1,4 @@
-//! XEP-0363: HTTP File Upload. Requests for slots, and the answers.
+//! XEP-0363: HTTP File Upload, covering slot requests and their responses.
 
 use jiff::Timestamp;
 
@@ -8,14 +8,14 @@ use super::{
 };
 use crate::{Condition, Element, StanzaError, ns};
 
-/// Request for a slot (§4).
+/// A request for an upload slot (§4).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Name of the file.
+    /// The file name supplied by the client. Never empty.
     pub filename: String,
-    /// Size in bytes, not 0.
+    /// File size in bytes. Never zero.
     pub size: u64,
-    /// Media type; empty if the client did not name one.
+    /// Media type, or empty if the client did not specify one.
     pub content_type: String,
 }
 
@@ -23,7 +23,7 @@ impl Request {
     /// Parses the payload of an IQ.
     ///
     /// # Errors
-    /// `bad-request` if the name or the size is missing or not valid.
+    /// Returns `bad-request` if the file name or size is missing or invalid.
     pub fn parse(request: &Element) -> Result<Self, StanzaError> {
         let filename = request.get("filename").filter(|name| !name.is_empty());
         let size = request.get("size").and_then(|size| size.parse().ok());
@@ -35,13 +35,13 @@ impl Request {
             }),
             _ => Err(StanzaError::with_text(
                 Condition::BadRequest,
-                "a file name and a size in bytes are needed",
+                "a file name and a size in bytes are required",
             )),
         }
     }
 }
 
-/// Creates the answer with the addresses for the upload and for the download.
+/// Builds the `<slot/>` response from the upload and download URLs.
 #[must_use]
 pub fn slot(put: &str, get: &str) -> Element {
     let address = |name: &str, url: &str| Element::new(name, ns::HTTP_UPLOAD).attr("url", url);
@@ -50,14 +50,14 @@ pub fn slot(put: &str, get: &str) -> Element {
         .child(address("get", get))
 }
 
-/// Creates the extension form of service discovery with the size of the largest file, in bytes (§3).
+/// Builds the disco extension form that advertises the maximum file size (§3).
 #[must_use]
 pub fn limits(max_bytes: u64) -> Form {
     Form::of_type(FormKind::Result, ns::HTTP_UPLOAD)
         .field(Field::new("max-file-size", FieldKind::TextSingle).value(max_bytes.to_string()))
 }
 
-/// Error for a file that is too large (§6).
+/// Builds the error for a file that exceeds `max_bytes` (§6).
 #[must_use]
 pub fn too_large(text: String, max_bytes: u64) -> StanzaError {
     let max = Element::new("max-file-size", ns::HTTP_UPLOAD).text(max_bytes.to_string());
@@ -65,7 +65,7 @@ pub fn too_large(text: String, max_bytes: u64) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text).with_application(details)
 }
 
-/// Error for an account that has to wait until this time (§6).
+/// Builds the temporary error that tells the client when it may retry (§6).
 #[must_use]
 pub fn retry(text: String, at: Timestamp) -> StanzaError {
     let details = Element::new("retry", ns::HTTP_UPLOAD).attr("stamp", datetime::format(at));

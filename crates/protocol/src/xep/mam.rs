@@ -1,4 +1,4 @@
-//! XEP-0313: Message Archive Management, and XEP-0441: its preferences.
+//! XEP-0313: Message Archive Management (MAM), and XEP-0441: MAM preferences.
 
 use jiff::Timestamp;
 
@@ -11,53 +11,52 @@ use super::{
 };
 use crate::{Child, Condition, Element, Jid, Stanza, StanzaError, element::Node, ns};
 
-/// Queries by ID, flipped pages and metadata (§7).
+/// Disco feature for ID-based queries, flipped pages and archive metadata (§7).
 pub const EXTENDED: &str = "urn:xmpp:mam:2#extended";
-/// The field `include-groupchat` is understood (§7).
+/// Disco feature for the `include-groupchat` field (§7).
 pub const GROUPCHAT_FIELD: &str = "urn:xmpp:mam:2#groupchat-field";
-/// Namespace of rules for the values of a field (XEP-0122).
+/// Namespace for data form validation (XEP-0122).
 const VALIDATION: &str = "http://jabber.org/protocol/xdata-validate";
-/// Maximum length of the ID of a query, in bytes. Every result repeats it.
+/// Maximum length of a query ID, which is echoed in every result.
 const QUERY_ID_BYTES_MAX: usize = 256;
-/// Maximum length of the text to search for, in bytes. The words of all archives are in one index, so each word costs
-/// time.
+/// Maximum length of a full-text search string. All archives share one index, so every extra search term is costly.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Query of an archive (§4).
+/// An archive query (§4).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Query {
-    /// ID of the query, which is in all results.
+    /// The `queryid` to echo in each result.
     pub id: Option<String>,
-    /// Other party of the messages.
+    /// Only match messages exchanged with this JID.
     pub with: Option<Jid>,
-    /// Time of the earliest message.
+    /// Only match messages from this time onward.
     pub start: Option<Timestamp>,
-    /// Time of the latest message.
+    /// Only match messages up to this time.
     pub end: Option<Timestamp>,
-    /// ID of the message before the first result.
+    /// Only match messages after the one with this ID.
     pub after_id: Option<String>,
-    /// ID of the message after the last result.
+    /// Only match messages before the one with this ID.
     pub before_id: Option<String>,
-    /// IDs of the only messages to return.
+    /// If not empty, only match messages with these IDs.
     pub ids: Vec<String>,
-    /// Words that the messages must have (XEP-0431).
+    /// Only match messages that contain these words (XEP-0431).
     pub text: Option<String>,
     /// The requested page.
     pub page: Option<PageRequest>,
-    /// Whether the page comes in the reverse order (§4.3.4).
+    /// Whether to return the page in reverse order (§4.3.4).
     pub is_flipped: bool,
 }
 
 impl Query {
-    /// Parses the payload of an IQ of type set.
+    /// Parses the payload of an IQ set.
     ///
     /// # Errors
-    /// `feature-not-implemented` for an unknown field, `bad-request` for an invalid value, `policy-violation` for a
-    /// value that is too long.
+    /// Returns `feature-not-implemented` for an unknown field, `bad-request` for an invalid value, or
+    /// `policy-violation` for a value that is too long.
     pub fn parse(query: &Element) -> Result<Self, StanzaError> {
         let id = query.get("queryid");
         if id.is_some_and(|id| id.len() > QUERY_ID_BYTES_MAX) {
-            return Err(too_long("the queryid is too long; use at most 256 bytes"));
+            return Err(too_long("queryid must be at most 256 bytes"));
         }
         let mut parsed = Self {
             id: id.map(str::to_owned),
@@ -65,11 +64,12 @@ impl Query {
             is_flipped: query.find("flip-page", ns::MAM).is_some(),
             ..Self::default()
         };
+
         let Some(form) = Form::find_in(query) else {
             return Ok(parsed);
         };
         if form.form_type() != Some(ns::MAM) {
-            return Err(invalid("the form has another FORM_TYPE than urn:xmpp:mam:2"));
+            return Err(invalid("FORM_TYPE must be urn:xmpp:mam:2"));
         }
         for field in &form.fields {
             parsed.set(field)?;
@@ -77,27 +77,27 @@ impl Query {
         Ok(parsed)
     }
 
-    /// Sets a field of the form. One without a value changes nothing.
+    /// Applies a form field to the query. Known fields without a value are ignored.
     fn set(&mut self, field: &Field) -> Result<(), StanzaError> {
         let var = field.var.as_deref().unwrap_or_default();
         let value = field.values.first().filter(|value| !value.is_empty());
         match (var, value) {
             ("FORM_TYPE" | "include-groupchat", _) => {}
-            ("with", Some(value)) => self.with = Some(value.parse().map_err(|_| invalid("with is not an address"))?),
+            ("with", Some(value)) => self.with = Some(value.parse().map_err(|_| invalid("invalid JID in 'with'"))?),
             ("start", Some(value)) => self.start = Some(time(value)?),
             ("end", Some(value)) => self.end = Some(time(value)?),
             ("after-id", Some(value)) => self.after_id = Some(value.clone()),
             ("before-id", Some(value)) => self.before_id = Some(value.clone()),
             ("ids", _) => self.ids.clone_from(&field.values),
             (full_text::FIELD, Some(value)) if value.len() > TEXT_BYTES_MAX => {
-                return Err(too_long("the text is too long; search for at most 256 bytes"));
+                return Err(too_long("search text must be at most 256 bytes"));
             }
             (full_text::FIELD, Some(value)) => self.text = Some(value.clone()),
             ("with" | "start" | "end" | "after-id" | "before-id" | full_text::FIELD, None) => {}
             _ => {
                 return Err(StanzaError::with_text(
                     Condition::FeatureNotImplemented,
-                    format!("the archive has no field {var}"),
+                    format!("unsupported query field {var}"),
                 ));
             }
         }
@@ -106,7 +106,7 @@ impl Query {
 }
 
 fn time(text: &str) -> Result<Timestamp, StanzaError> {
-    datetime::parse(text).ok_or_else(|| invalid("a time does not have the format of XEP-0082"))
+    datetime::parse(text).ok_or_else(|| invalid("timestamp must be in XEP-0082 format"))
 }
 
 fn invalid(text: &'static str) -> StanzaError {
@@ -117,7 +117,7 @@ fn too_long(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::PolicyViolation, text)
 }
 
-/// The fields of a query (§4.1.5). With `has_text`, messages are found by their words, too.
+/// Builds the form that lists the supported query fields (§4.1.5), including full-text search if `has_text` is set.
 #[must_use]
 pub fn query_form(has_text: bool) -> Element {
     let fields = [
@@ -134,12 +134,13 @@ pub fn query_form(has_text: bool) -> Element {
     for (var, kind) in fields.into_iter().chain(text) {
         form = form.field(Field::new(var, kind));
     }
+
     let mut form = form.to_element();
     for node in &mut form.nodes {
         if let Node::Element(field) = node
             && field.get("var") == Some("ids")
         {
-            // Any ID is allowed, and not only one of a list.
+            // Mark the list as open, so that clients can submit arbitrary IDs.
             let open = Element::new("validate", VALIDATION)
                 .attr("datatype", "xs:string")
                 .child(Element::new("open", VALIDATION));
@@ -149,8 +150,8 @@ pub fn query_form(has_text: bool) -> Element {
     Element::new("query", ns::MAM).child(form)
 }
 
-/// Content of the stanza that returns a message to a client (§4.2). `query` is the ID of the query, `id` that of the
-/// message, and `received_at` its time.
+/// Wraps an archived message in a `<result/>` (§4.2). `id` and `received_at` are the message's archive ID and
+/// timestamp.
 #[must_use]
 pub fn result(query: Option<&str>, id: &str, received_at: Timestamp, message: &Stanza) -> Child {
     let result = Element::new("result", ns::MAM)
@@ -160,17 +161,17 @@ pub fn result(query: Option<&str>, id: &str, received_at: Timestamp, message: &S
     forward::wrap(&result, Some(&delay), message)
 }
 
-/// `<fin/>`: the end of the results (§4.3).
+/// The `<fin/>` element that concludes a page of results (§4.3).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct End {
-    /// Whether the page has all results, so that no other one follows.
+    /// Whether this is the last page.
     pub is_complete: bool,
-    /// The page.
+    /// Pagination details for the returned page.
     pub page: PageInfo,
 }
 
 impl End {
-    /// Converts the end to XML.
+    /// Builds the `<fin/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         Element::new("fin", ns::MAM)
@@ -179,7 +180,8 @@ impl End {
     }
 }
 
-/// `<metadata/>`: ID and time of the first and of the last message of an archive (§5).
+/// Builds `<metadata/>` from the ID and timestamp of the archive's first and last messages (§5). Pass `None` for an
+/// empty archive.
 #[must_use]
 pub fn metadata(ends: Option<[(&str, Timestamp); 2]>) -> Element {
     let end = |name: &str, (id, at): (&str, Timestamp)| {
@@ -191,13 +193,13 @@ pub fn metadata(ends: Option<[(&str, Timestamp); 2]>) -> Element {
     Element::new("metadata", ns::MAM).children_from(ends.into_iter().flatten())
 }
 
-/// Messages that are archived if no list has their sender or recipient (XEP-0441 §2.1.1).
+/// The archiving policy for JIDs on neither the `always` nor the `never` list (XEP-0441 §2.1.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "defined in the XEP")]
 pub enum DefaultRule {
     Always,
     Never,
-    /// Messages of contacts.
+    /// Archive only messages exchanged with contacts.
     Roster,
 }
 
@@ -207,27 +209,27 @@ const DEFAULT_RULES: [(DefaultRule, &str); 3] = [
     (DefaultRule::Roster, "roster"),
 ];
 
-/// `<prefs/>`: a user's choice of messages to archive (XEP-0441).
+/// A user's archiving preferences (XEP-0441).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preferences {
-    /// Rule for addresses that are on no list.
+    /// Policy for JIDs on neither list.
     pub default: DefaultRule,
-    /// Addresses whose messages are archived.
+    /// JIDs whose messages are always archived.
     pub always: Vec<Jid>,
-    /// Addresses whose messages are not archived.
+    /// JIDs whose messages are never archived.
     pub never: Vec<Jid>,
 }
 
 impl Preferences {
-    /// Parses the payload of an IQ of type set.
+    /// Parses the payload of an IQ set.
     ///
     /// # Errors
-    /// `bad-request` if the default is missing or unknown, `jid-malformed` for an invalid address.
+    /// Returns `bad-request` if `default` is missing or unknown, or `jid-malformed` for an invalid JID.
     pub fn parse(prefs: &Element) -> Result<Self, StanzaError> {
         let default = prefs.get("default");
         let rule = DEFAULT_RULES.iter().find(|(_, name)| default == Some(*name));
         let Some((default, _)) = rule else {
-            return Err(invalid("the default is neither always, never nor roster"));
+            return Err(invalid("default must be always, never or roster"));
         };
         let list = |name: &str| {
             let list = prefs.find(name, ns::MAM).into_iter().flat_map(Element::elements);
@@ -337,7 +339,7 @@ mod tests {
         };
         assert_eq!(parsed, Ok(expected));
         let other = "<query xmlns='urn:xmpp:mam:2'><x xmlns='jabber:x:data' type='submit'/></query>";
-        assert!(Query::parse(&payload(other)).is_err(), "the form has no type");
+        assert!(Query::parse(&payload(other)).is_err(), "FORM_TYPE should be required");
     }
 
     #[test]

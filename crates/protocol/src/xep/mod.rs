@@ -1,4 +1,4 @@
-//! Payload types, one file per XEP. Each type converts from and to an [`crate::Element`].
+//! Payload types, one module per XEP. Each type converts to and from an [`crate::Element`].
 
 pub mod avatar;
 pub mod bookmarks;
@@ -36,7 +36,6 @@ pub mod search;
 pub mod stanza_id;
 pub mod vcard4;
 
-/// A XEP that a crate implements: its number, as in XEP-0199, and its version, as in "2.0.1". `cargo xtask xeps` lists
-/// all of them.
+/// The number and version of an implemented XEP, such as `Xep(199, "2.0.1")`. `cargo xtask xeps` lists them all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Xep(pub u16, pub &'static str);

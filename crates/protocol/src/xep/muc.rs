@@ -1,23 +1,23 @@
-//! XEP-0045: Multi-User Chat. Affiliations, roles, and the items that name them.
+//! XEP-0045: Multi-User Chat. Defines affiliations, roles and the `<item/>` element that carries them.
 
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
-/// Form type of requests to register with a room (§7.10).
+/// Form type for registering with a room (§7.10).
 pub const REGISTER_FORM: &str = "http://jabber.org/protocol/muc#register";
-/// Field of that form with the nickname.
+/// The nickname field in the registration form.
 pub const REGISTER_NICKNAME: &str = "muc#register_roomnick";
-/// Field of that form with which a member asks for messages while absent. Tigase has defined it.
+/// Registration form field that lets a member receive messages while not in the room (a Tigase extension).
 pub const REGISTER_OFFLINE: &str = "{http://tigase.org/protocol/muc}offline";
-/// Feature of services and rooms that have [`REGISTER_OFFLINE`].
+/// Disco feature for services and rooms that support [`REGISTER_OFFLINE`].
 pub const OFFLINE_FEATURE: &str = "http://tigase.org/protocol/muc#offline";
-/// Form type of requests for voice (§7.13).
+/// Form type for voice requests (§7.13).
 pub const REQUEST_FORM: &str = "http://jabber.org/protocol/muc#request";
-/// Form type of a room's configuration (§10.1.3).
+/// Form type for room configuration (§10.1.3).
 pub const CONFIG_FORM: &str = "http://jabber.org/protocol/muc#roomconfig";
-/// Form type of a room's extended information (§6.4).
+/// Form type for a room's extended disco information (§6.4).
 pub const INFO_FORM: &str = "http://jabber.org/protocol/muc#roominfo";
 
-/// Long-lived relation of a user to a room (§5.2), lowest first.
+/// A user's long-lived association with a room (§5.2), ordered from least to most privileged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[allow(missing_docs, reason = "defined in the XEP")]
 pub enum Affiliation {
@@ -29,7 +29,7 @@ pub enum Affiliation {
     Owner,
 }
 
-/// Position of an occupant for the duration of the visit (§5.1), lowest first.
+/// An occupant's privilege level for the current visit (§5.1), ordered from least to most privileged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[allow(missing_docs, reason = "defined in the XEP")]
 pub enum Role {
@@ -44,7 +44,7 @@ impl Affiliation {
     /// All affiliations, lowest first.
     pub const ALL: [Self; 5] = [Self::Outcast, Self::None, Self::Member, Self::Admin, Self::Owner];
 
-    /// Value of the attribute.
+    /// Returns the value of the `affiliation` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -56,7 +56,7 @@ impl Affiliation {
         }
     }
 
-    /// Parses the attribute; `None` if it is unknown.
+    /// Parses an `affiliation` attribute. Returns `None` if the value is unknown.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|affiliation| affiliation.as_str() == text)
@@ -67,7 +67,7 @@ impl Role {
     /// All roles, lowest first.
     pub const ALL: [Self; 4] = [Self::None, Self::Visitor, Self::Participant, Self::Moderator];
 
-    /// Value of the attribute.
+    /// Returns the value of the `role` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -78,23 +78,24 @@ impl Role {
         }
     }
 
-    /// Parses the attribute; `None` if it is unknown.
+    /// Parses a `role` attribute. Returns `None` if the value is unknown.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.as_str() == text)
     }
 }
 
-/// `<item/>`: a user of a room, in presence, lists and changes of lists.
+/// An `<item/>` that describes a user in room presence, in a role or affiliation list, or in a request to modify such a
+/// list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Item {
-    /// Affiliation; in a change, the new one.
+    /// The current or requested affiliation.
     pub affiliation: Option<Affiliation>,
-    /// Role; in a change, the new one.
+    /// The current or requested role.
     pub role: Option<Role>,
-    /// Real address.
+    /// The user's real JID.
     pub jid: Option<Jid>,
-    /// Nickname; in unavailable presence, the new one.
+    /// The nickname. In unavailable presence, this is the nickname the occupant is changing to.
     pub nick: Option<String>,
     /// Reason for the change.
     pub reason: Option<String>,
@@ -103,7 +104,7 @@ pub struct Item {
 }
 
 impl Item {
-    /// Converts the item to XML with this namespace.
+    /// Builds the `<item/>` element in the given namespace.
     #[must_use]
     pub fn to_element(&self, namespace: &str) -> Element {
         let actor = self.actor.iter();
@@ -120,9 +121,9 @@ impl Item {
     /// Parses an item.
     ///
     /// # Errors
-    /// `bad-request` for an unknown affiliation or role, `jid-malformed` for an invalid address.
+    /// Returns `bad-request` for an unknown affiliation or role, or `jid-malformed` for an invalid JID.
     pub fn parse(element: &Element) -> Result<Self, StanzaError> {
-        let unknown = || StanzaError::with_text(Condition::BadRequest, "the affiliation or role is unknown");
+        let unknown = || StanzaError::with_text(Condition::BadRequest, "unknown affiliation or role");
         let affiliation = element.get("affiliation").map(Affiliation::parse);
         let role = element.get("role").map(Role::parse);
         let jid = element.get("jid").map(str::parse::<Jid>).transpose();
@@ -130,7 +131,7 @@ impl Item {
         Ok(Self {
             affiliation: affiliation.map(|known| known.ok_or_else(unknown)).transpose()?,
             role: role.map(|known| known.ok_or_else(unknown)).transpose()?,
-            jid: jid.map_err(|_| StanzaError::with_text(Condition::JidMalformed, "the address is invalid"))?,
+            jid: jid.map_err(|_| StanzaError::with_text(Condition::JidMalformed, "invalid JID"))?,
             nick: element.get("nick").map(str::to_owned),
             reason: child("reason")
                 .map(Element::own_text)
@@ -140,7 +141,7 @@ impl Item {
     }
 }
 
-/// `<x/>` in `muc#user` with an item and status codes (§19.2).
+/// Builds the `muc#user` `<x/>` element from an optional item and status codes (§19.2).
 #[must_use]
 pub fn user_element(item: Option<&Item>, codes: &[u16]) -> Element {
     let codes = codes.iter().map(|code| {

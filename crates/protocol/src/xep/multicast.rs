@@ -1,43 +1,43 @@
-//! XEP-0033: Extended Stanza Addressing. One stanza to a multicast service, with a list of its recipients.
+//! XEP-0033: Extended Stanza Addressing, in which a multicast service fans a single stanza out to a list of recipients.
 
 use crate::{Child, Element, Jid, Stanza, ns};
 
-/// Maximum size of the addresses of a stanza in bytes, with one allowed recipient.
+/// Size limit for `<addresses/>` when only one recipient is allowed.
 const BYTES_MIN: usize = 16 * 1024;
-/// Bytes that each further allowed recipient adds to that.
+/// How much the size limit grows for each additional recipient allowed.
 const RECIPIENT_BYTES: usize = 256;
 
-/// `<addresses/>` in a stanza to a multicast service.
+/// The parsed `<addresses/>` of a stanza sent to a multicast service.
 #[derive(Debug)]
 pub struct Addresses {
     recipients: Vec<Recipient>,
-    /// The addresses that every recipient sees.
+    /// The entries shown to every recipient.
     visible: Element,
 }
 
 #[derive(Debug)]
 struct Recipient {
     jid: Jid,
-    /// The recipient's own address, if the other recipients must not see it.
+    /// For a `bcc` recipient, the `<address/>` entry that appears only in their own copy.
     blind: Option<Element>,
 }
 
-/// Error for addresses that a stanza cannot be sent to.
+/// The reason an `<addresses/>` element was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadAddresses {
-    /// A recipient has no valid JID. It may have a URI, which is not supported.
-    #[error("a recipient has no valid JID")]
+    /// A recipient's JID is missing or invalid. URI recipients are not supported.
+    #[error("missing or invalid recipient JID")]
     Malformed,
     /// There are more recipients than allowed.
-    #[error("there are too many recipients")]
+    #[error("too many recipients")]
     TooMany,
-    /// The list is far larger than its recipients need.
-    #[error("the list of addresses is too large")]
+    /// The element is far larger than the allowed number of recipients would require.
+    #[error("address list is too large")]
     TooLarge,
 }
 
 impl Addresses {
-    /// Parses the addresses of a stanza; `None` if it has none.
+    /// Parses a stanza's `<addresses/>` child. Returns `None` if it has none.
     #[must_use]
     pub fn parse(stanza: &Stanza, recipients_max: usize) -> Option<Result<Self, BadAddresses>> {
         let addresses = stanza.find("addresses", ns::ADDRESSES)?;
@@ -51,13 +51,13 @@ impl Addresses {
         let (mut recipients, mut visible) = (Vec::new(), Vec::new());
         for address in addresses.elements().filter(|child| child.is("address", ns::ADDRESSES)) {
             let kind = address.get("type").unwrap_or_default();
-            // §4.5: a recipient that is marked as delivered has the stanza already.
+            // §4.5: skip recipients that are already marked as delivered.
             let is_recipient = matches!(kind, "to" | "cc" | "bcc") && address.get("delivered") != Some("true");
             if is_recipient {
                 add_recipient(&mut recipients, address, recipients_max)?;
             }
             match kind {
-                // Only a room may tell the real address of an occupant (`ofrom`).
+                // Hide `bcc` entries, and strip `ofrom` because only a room may assert an occupant's real JID.
                 "bcc" | "ofrom" => {}
                 _ if is_recipient => visible.push(address.clone().attr("delivered", "true")),
                 _ => visible.push(address.clone()),
@@ -69,12 +69,13 @@ impl Addresses {
         })
     }
 
-    /// The recipients, without those that have the stanza already.
+    /// Iterates over the recipients that have not yet received the stanza.
     pub fn recipients(&self) -> impl Iterator<Item = &Jid> {
         self.recipients.iter().map(|recipient| &recipient.jid)
     }
 
-    /// A copy of the stanza for each recipient (§6). Each is made when it is needed, because all together can be large.
+    /// Yields a copy of `stanza` for each recipient (§6). Copies are created lazily because their total size can be
+    /// large.
     pub fn into_copies(self, stanza: &Stanza) -> impl Iterator<Item = Stanza> + use<> {
         let mut template = stanza.clone();
         template.children.retain(|child| !child.is("addresses", ns::ADDRESSES));
@@ -91,7 +92,7 @@ impl Addresses {
     }
 }
 
-/// Adds the recipient of an address, unless another address names it.
+/// Adds the recipient named by an `<address/>` entry, ignoring duplicates.
 fn add_recipient(recipients: &mut Vec<Recipient>, address: &Element, max: usize) -> Result<(), BadAddresses> {
     let jid = address.get("jid").and_then(|jid| jid.parse().ok());
     let jid: Jid = jid.ok_or(BadAddresses::Malformed)?;
@@ -117,19 +118,19 @@ mod tests {
         let xml = format!(
             "<message to='a'><addresses xmlns='http://jabber.org/protocol/address'>{addresses}</addresses><body>hi</body></message>"
         );
-        Stanza::parse(xml.as_bytes()).expect("the table has valid XML")
+        Stanza::parse(xml.as_bytes()).expect("test XML is valid")
     }
 
-    /// Each copy: its recipient and its addresses.
+    /// Returns the recipient and the `<address/>` entries of each copy.
     fn copies(message: &Stanza) -> Result<Vec<(String, String)>, BadAddresses> {
         let addresses = Addresses::parse(message, 3).expect("the message has addresses")?;
         let copies = addresses.into_copies(message);
         Ok(copies
             .map(|copy| {
-                let shown = copy.children.last().expect("a child").to_element().to_xml();
+                let shown = copy.children.last().expect("copy has an <addresses/> child").to_element().to_xml();
                 let start = "<addresses xmlns='http://jabber.org/protocol/address'>";
                 let shown = shown.trim_start_matches(start).trim_end_matches("</addresses>");
-                (copy.to.expect("a recipient").to_string(), shown.to_owned())
+                (copy.to.expect("copy has a recipient").to_string(), shown.to_owned())
             })
             .collect())
     }

@@ -1,25 +1,25 @@
-//! XEP-0013: Flexible Offline Message Retrieval. Requests of clients, and the mark of requested messages.
+//! XEP-0013: Flexible Offline Message Retrieval. Defines client requests and the marker attached to retrieved messages.
 
 use crate::{Condition, Element, StanzaError, ns};
 
-/// Request of a client about its offline messages. They are named by their nodes.
+/// A client's request to manage its offline queue. Messages are identified by their `node` attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OfflineRequest {
-    /// Sends these messages.
+    /// Retrieves the given messages.
     View(Vec<String>),
-    /// Deletes these messages.
+    /// Deletes the given messages.
     Remove(Vec<String>),
-    /// Sends all messages.
+    /// Retrieves all messages.
     Fetch,
     /// Deletes all messages.
     Purge,
 }
 
 impl OfflineRequest {
-    /// Parses the `<offline/>` of a request of type `get` or `set`.
+    /// Parses the `<offline/>` payload of an IQ get or set.
     ///
     /// # Errors
-    /// `bad-request`.
+    /// Returns `bad-request` if the payload is malformed or does not match the IQ type.
     pub fn parse(payload: &Element, is_set: bool) -> Result<Self, StanzaError> {
         let has = |name| payload.find(name, ns::OFFLINE).is_some();
         let request = match (has("item"), has("fetch"), has("purge"), is_set) {
@@ -29,20 +29,22 @@ impl OfflineRequest {
             (false, false, true, true) => Some(Self::Purge),
             _ => None,
         };
-        request.ok_or_else(|| StanzaError::with_text(Condition::BadRequest, "invalid request for offline messages"))
+        request.ok_or_else(|| StanzaError::with_text(Condition::BadRequest, "invalid offline message request"))
     }
 }
 
-/// The nodes of the items, if all have this action.
+/// Collects each item's `node` attribute. Returns `None` if any item lacks one or has a different action.
 fn nodes(payload: &Element, action: &str) -> Option<Vec<String>> {
     let items = payload.elements().filter(|item| item.is("item", ns::OFFLINE));
     items
-        .map(|item| item.get("node").filter(|_| item.get("action") == Some(action)))
-        .map(|node| node.map(str::to_owned))
+        .map(|item| match item.get("node") {
+        Some(node) if item.get("action") == Some(action) => Some(node.to_owned()),
+        _ => None,
+        })
         .collect()
 }
 
-/// The mark of a message that was sent because the client asked for this node (§2.4).
+/// Builds the `<offline/>` marker that identifies a retrieved message to the client (§2.4).
 #[must_use]
 pub fn mark(node: &str) -> Element {
     Element::new("offline", ns::OFFLINE).child(Element::new("item", ns::OFFLINE).attr("node", node))

@@ -1,29 +1,30 @@
-//! XEP-0379 and XEP-0445: the token of an invitation, which clients send to add a contact or to register an account;
-//! and the addresses (`xmpp:…`) with which people open an invitation in their client.
+//! Invitation tokens, which pre-authenticate a roster subscription (XEP-0379) or an account registration (XEP-0445),
+//! and the `xmpp:` URIs that open an invitation in a client.
 
 use crate::{Jid, Stanza, ns};
 
-/// The token in a stanza; `None` if it has none.
+/// Returns the stanza's `<preauth/>` token, if any.
 #[must_use]
 pub fn token(stanza: &Stanza) -> Option<String> {
     stanza.find("preauth", ns::PRE_AUTH)?.attr("token")
 }
 
-/// Address that registers an account (XEP-0445 §2). `jid` is the new account, or the server if the name can be chosen.
+/// Builds a URI for registering an account (XEP-0445 §2). `jid` is the new account's JID, or just the domain if the
+/// invitee may choose a username.
 #[must_use]
 pub fn register_uri(jid: &Jid, token: &str) -> String {
     format!("xmpp:{}?register;preauth={token}", escaped(jid))
 }
 
-/// Address that adds a contact (XEP-0379 §3.2). With `can_register`, people without an account can register one
-/// (XEP-0401 §5.1).
+/// Builds a URI for adding `contact` (XEP-0379 §3.2). If `can_register` is set, an invitee without an account can also
+/// use it to register (XEP-0401 §5.1).
 #[must_use]
 pub fn roster_uri(contact: &Jid, token: &str, can_register: bool) -> String {
     let register = if can_register { ";ibr=y" } else { "" };
     format!("xmpp:{}?roster;preauth={token}{register}", escaped(contact))
 }
 
-/// The bare JID with everything percent-encoded that has a meaning in addresses (RFC 5122 §2.2).
+/// Percent-encodes the bare JID for use in a URI (RFC 5122 §2.2).
 fn escaped(jid: &Jid) -> String {
     let mut escaped = String::new();
     for byte in jid.bare_str().bytes() {

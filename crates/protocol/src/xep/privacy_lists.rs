@@ -1,73 +1,73 @@
-//! XEP-0016: Privacy Lists. Requests of clients.
+//! XEP-0016: Privacy Lists. Parses client requests.
 
 use std::collections::HashSet;
 
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
-/// Request of a client for its privacy lists.
+/// A client's request to manage its privacy lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PrivacyRequest {
-    /// The names of all lists.
+    /// Retrieves the names of all lists.
     GetNames,
-    /// The list with this name.
+    /// Retrieves the named list.
     Get(String),
-    /// Another content for the list with this name. Without rules, the list is removed.
+    /// Replaces the named list, or removes it if there are no rules.
     Set(String, Vec<Rule>),
-    /// The list for this session; none: the default list.
+    /// Sets the session's active list. `None` reverts to the default list.
     SetActive(Option<String>),
-    /// The list for all sessions without an active one.
+    /// Sets or clears the default list, which applies to sessions with no active list.
     SetDefault(Option<String>),
 }
 
-/// Rule of a list. The first one that matches a stanza decides.
+/// An item in a privacy list. The first matching rule wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    /// Position among the rules.
+    /// Sort key. Rules are evaluated in ascending order.
     pub order: u32,
-    /// Whether matching stanzas are blocked, instead of allowed.
+    /// Whether the action is `deny` rather than `allow`.
     pub is_block: bool,
-    /// The others to whom the rule applies.
+    /// The entities the rule applies to.
     pub others: Others,
-    /// The stanzas to which the rule applies.
+    /// The stanza kinds the rule applies to.
     pub stanzas: Stanzas,
 }
 
-/// The stanzas to which a rule applies.
+/// The stanza kinds a rule applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stanzas {
     /// All kinds.
     All,
-    /// Only the user's own presence.
+    /// Outbound presence only.
     PresenceOut,
-    /// Another selection.
+    /// Any other combination.
     Other,
 }
 
-/// The others to whom a rule applies.
+/// The entities a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Others {
-    /// Everybody.
+    /// All entities.
     All,
-    /// The owner of this address, or everybody at this domain.
+    /// A specific JID or an entire domain.
     Address(Jid),
-    /// A roster group, or contacts with a certain subscription.
+    /// Contacts selected by roster group or subscription state.
     Contacts,
 }
 
-/// Kinds of stanzas that a rule can name (§2.1).
+/// The child elements that restrict a rule to certain stanza kinds (§2.1).
 const STANZAS: [&str; 4] = ["message", "iq", "presence-in", "presence-out"];
 
 impl PrivacyRequest {
-    /// Parses the `<query/>` of a request of type `get` or `set`.
+    /// Parses the `<query/>` payload of an IQ get or set.
     ///
     /// # Errors
-    /// `bad-request`, or `jid-malformed` for a rule with an invalid address.
+    /// Returns `jid-malformed` if a rule has an invalid JID, or `bad-request` if the request is otherwise malformed.
     pub fn parse(query: &Element, is_set: bool) -> Result<Self, StanzaError> {
         let mut children = query.elements().filter(|child| child.ns == ns::PRIVACY_LISTS);
         let child = match (children.next(), children.next(), is_set) {
             (None, None, false) => return Ok(Self::GetNames),
             (Some(child), None, _) => child,
-            _ => return Err(bad_request("a request names one list")),
+            _ => return Err(bad_request("request must specify exactly one list")),
         };
         let name = child.get("name").map(str::to_owned);
         match (child.name.as_str(), name, is_set) {
@@ -75,18 +75,18 @@ impl PrivacyRequest {
             ("list", Some(name), true) => Ok(Self::Set(name, rules(child)?)),
             ("active", name, true) => Ok(Self::SetActive(name)),
             ("default", name, true) => Ok(Self::SetDefault(name)),
-            _ => Err(bad_request("unknown request for privacy lists")),
+            _ => Err(bad_request("unknown privacy list request")),
         }
     }
 }
 
-/// The rules of a list in their order.
+/// Parses a list's rules and sorts them by `order`.
 fn rules(list: &Element) -> Result<Vec<Rule>, StanzaError> {
     let items = list.elements().filter(|item| item.is("item", ns::PRIVACY_LISTS));
     let mut rules = items.map(Rule::parse).collect::<Result<Vec<_>, _>>()?;
     let orders: HashSet<u32> = rules.iter().map(|rule| rule.order).collect();
     if orders.len() < rules.len() {
-        return Err(bad_request("two items have the same order"));
+        return Err(bad_request("duplicate item order"));
     }
     rules.sort_by_key(|rule| rule.order);
     Ok(rules)
@@ -98,13 +98,13 @@ impl Rule {
         let is_block = match item.get("action") {
             Some("deny") => true,
             Some("allow") => false,
-            _ => return Err(bad_request("an item has no valid action")),
+            _ => return Err(bad_request("missing or invalid item action")),
         };
         let others = match (item.get("type"), item.get("value")) {
             (None, _) => Others::All,
             (Some("jid"), Some(address)) => Others::Address(address.parse().map_err(|_| malformed())?),
             (Some("group" | "subscription"), Some(_)) => Others::Contacts,
-            _ => return Err(bad_request("an item has no valid type or value")),
+            _ => return Err(bad_request("invalid item type or value")),
         };
         let stanzas = match STANZAS.map(|name| item.find(name, ns::PRIVACY_LISTS).is_some()) {
             [false, false, false, false] | [true, true, true, true] => Stanzas::All,
@@ -112,7 +112,7 @@ impl Rule {
             _ => Stanzas::Other,
         };
         Ok(Self {
-            order: order.ok_or_else(|| bad_request("an item has no valid order"))?,
+            order: order.ok_or_else(|| bad_request("missing or invalid item order"))?,
             is_block,
             others,
             stanzas,
@@ -125,7 +125,7 @@ fn bad_request(text: &'static str) -> StanzaError {
 }
 
 fn malformed() -> StanzaError {
-    StanzaError::with_text(Condition::JidMalformed, "an item has no valid jid")
+    StanzaError::with_text(Condition::JidMalformed, "invalid item JID")
 }
 
 #[cfg(test)]

@@ -1,33 +1,33 @@
-//! XEP-0357: Push Notifications. Requests of clients, and notifications for their push services.
+//! XEP-0357: Push Notifications. Defines client requests and the notifications published to push services.
 
 use super::data_forms::{Field, FieldKind, Form, FormKind};
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
-/// Type of the form with options for a push service.
+/// Form type for the options passed through to a push service.
 const PUBLISH_OPTIONS: &str = "http://jabber.org/protocol/pubsub#publish-options";
-/// Type of the form in a notification.
+/// Form type for the notification summary.
 const SUMMARY: &str = "urn:xmpp:push:summary";
 
-/// Tigase's extension by which a server says that a notification is for the user to see.
+/// Namespace of the Tigase extension that marks a notification as user-visible.
 pub const PRIORITY: &str = "tigase:push:priority:0";
 
-/// Request of a client.
+/// A client's request to enable or disable push notifications.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PushRequest {
-    /// Notifications go to this node of a service.
+    /// Starts sending notifications to a push service.
     Enable {
-        /// Address of the service.
+        /// The push service's JID.
         service: Jid,
-        /// Node; may be empty.
+        /// The PubSub node to publish to, which may be empty.
         node: String,
-        /// Options that the service gets with each notification.
+        /// Publish options to include with each notification.
         options: Option<Form>,
     },
-    /// No more notifications go to this service.
+    /// Stops sending notifications to a push service.
     Disable {
-        /// Address of the service.
+        /// The push service's JID.
         service: Jid,
-        /// Node; `None`: all nodes of the service.
+        /// The PubSub node to disable, or `None` to disable all of them for this service.
         node: Option<String>,
     },
 }
@@ -36,10 +36,10 @@ impl PushRequest {
     /// Parses `<enable/>` or `<disable/>`.
     ///
     /// # Errors
-    /// `bad-request` or `jid-malformed`.
+    /// Returns `bad-request` if the `jid` attribute is missing, or `jid-malformed` if it is invalid.
     pub fn parse(payload: &Element) -> Result<Self, StanzaError> {
-        let missing = || StanzaError::with_text(Condition::BadRequest, "the jid of the push service is missing");
-        let malformed = || StanzaError::with_text(Condition::JidMalformed, "the push service has no valid jid");
+        let missing = || StanzaError::with_text(Condition::BadRequest, "missing push service JID");
+        let malformed = || StanzaError::with_text(Condition::JidMalformed, "invalid push service JID");
         let service = payload.get("jid").ok_or_else(missing)?;
         let service: Jid = service.parse().map_err(|_| malformed())?;
         let node = payload.get("node").map(str::to_owned);
@@ -55,22 +55,24 @@ impl PushRequest {
     }
 }
 
-/// Summary of what waits for a client.
+/// A summary of a client's pending messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Number of new messages.
     pub messages: u32,
-    /// Sender of the last one.
+    /// Sender of the most recent message.
     pub sender: Option<Jid>,
-    /// Text of the last one.
+    /// Body of the most recent message.
     pub text: Option<String>,
 }
 
 impl Summary {
-    /// Payload of the IQ that sends the summary to a node of a push service. `options` is the client's form.
+    /// Builds the IQ payload that publishes this summary to a push service. `options` is the form that the client
+    /// supplied when enabling push.
     #[must_use]
     pub fn publish_to(&self, node: &str, options: Option<Element>) -> Element {
-        // COMPAT(Siskin, Snikket): without it their service sends a silent notification, which iOS may delay or drop.
+        // COMPAT(Siskin, Snikket): without a priority, their push service sends a silent notification, which iOS may
+        // delay or drop.
         let priority = Element::new("priority", PRIORITY).text("high");
         let notification = Element::new("notification", ns::PUSH).child(self.to_form().to_element());
         let notification = notification.child(priority);

@@ -1,30 +1,30 @@
-//! XEP-0077: In-Band Registration. Creating an account, changing its password and removing it.
+//! XEP-0077: In-Band Registration, which covers account creation, password changes and account deletion.
 
 use super::data_forms::Form;
 use crate::{Condition, Element, StanzaError, ns};
 
-/// Request in `jabber:iq:register`.
+/// A `jabber:iq:register` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Register {
-    /// Request for the registration form.
+    /// Retrieves the registration form.
     GetForm,
-    /// Submitted registration: a new account or a new password.
+    /// Creates an account or changes its password.
     Submit(SubmittedForm),
-    /// Removal of the account.
+    /// Deletes the account.
     Remove,
 }
 
-/// Submitted registration form. Neither field is empty.
+/// The credentials from a submitted registration form. Both fields are non-empty.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SubmittedForm {
-    /// Requested localpart, not normalised.
+    /// The requested localpart, before normalization.
     pub username: String,
-    /// Password.
+    /// The plaintext password.
     pub password: String,
 }
 
 impl std::fmt::Debug for SubmittedForm {
-    /// Hides the password.
+    /// Omits the password to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SubmittedForm")
             .field("username", &self.username)
@@ -33,10 +33,11 @@ impl std::fmt::Debug for SubmittedForm {
 }
 
 impl Register {
-    /// Parses the payload of an IQ of type get or set.
+    /// Parses the payload of an IQ get or set.
     ///
     /// # Errors
-    /// `bad-request` if `<remove/>` is not alone or the payload is empty, `not-acceptable` if a field is missing.
+    /// Returns `bad-request` if the payload is empty or `<remove/>` has siblings, or `not-acceptable` if a field is
+    /// missing.
     pub fn parse(query: &Element, is_set: bool) -> Result<Self, StanzaError> {
         if !is_set {
             return Ok(Self::GetForm);
@@ -50,8 +51,9 @@ impl Register {
         if query.elements().next().is_none() {
             return Err(Condition::BadRequest.into());
         }
+
         let form = Form::find_in(query);
-        // XEP-0077 §4: a form takes precedence over the fields beside it.
+        // XEP-0077 §4: a data form takes precedence over the legacy fields.
         let field = |name: &str| match &form {
             Some(form) => form.get(name).map(str::to_owned),
             None => query.find(name, ns::REGISTER).map(Element::own_text),
@@ -62,14 +64,14 @@ impl Register {
             }
             _ => Err(StanzaError::with_text(
                 Condition::NotAcceptable,
-                "a username and a password are needed",
+                "a username and a password are required",
             )),
         }
     }
 }
 
-/// Creates the registration form. For a registered account, `registered` is its name, so that it can change its
-/// password.
+/// Builds the registration form. For an existing account, pass the username as `registered` to prefill the form for a
+/// password change.
 #[must_use]
 pub fn registration_form(instructions: &str, registered: Option<&str>) -> Element {
     let named = |name: &str| Element::new(name, ns::REGISTER);

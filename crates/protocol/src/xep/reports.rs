@@ -1,22 +1,22 @@
-//! XEP-0377: Spam Reporting. Reports inside a request to block addresses (XEP-0191).
+//! XEP-0377: Spam Reporting, which attaches reports to block requests (XEP-0191).
 
 use crate::{Element, Jid, ns};
 
-/// Prefix of the reasons that the XEP defines.
+/// Common prefix of the reason URNs that the XEP defines.
 const REASONS: &str = "urn:xmpp:reporting:";
 
-/// A report about an address.
+/// A spam or abuse report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The reported address.
+    /// The JID being reported.
     pub jid: Jid,
-    /// `spam`, `abuse`, or a URN for another reason.
+    /// `spam`, `abuse`, or the full URN of any other reason.
     pub reason: String,
-    /// Explanation by the user; may be empty.
+    /// The reporter's comment, which may be empty.
     pub text: String,
 }
 
-/// The reports in a `<block/>`. Those without a valid address or a reason are left out.
+/// Iterates over the reports in a `<block/>` request, skipping any that lack a valid JID or a reason.
 pub fn reports(block: &Element) -> impl Iterator<Item = Report> {
     let items = block.elements().filter(|item| item.is("item", ns::BLOCKING));
     items.filter_map(|item| {
@@ -45,7 +45,7 @@ mod tests {
                    <item jid='c@x'><report xmlns='urn:xmpp:reporting:1'/></item>\
                    <item jid='d@x'/>\
                    <item><report xmlns='urn:xmpp:reporting:1' reason='urn:x'/></item></block>";
-        let block = tree::parse(xml.as_bytes(), "").expect("it is well-formed");
+        let block = tree::parse(xml.as_bytes(), "").expect("test XML is well-formed");
         let found: Vec<_> = reports(&block)
             .map(|report| (report.jid.to_string(), report.reason, report.text))
             .collect();

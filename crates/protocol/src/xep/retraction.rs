@@ -1,42 +1,42 @@
 //! XEP-0424: Message Retraction. An author withdraws a message, and archives replace it with a tombstone.
 //!
-//! Clients use two forms: `<retract/>`, and the older `<apply-to/>` of XEP-0422 with a `<retract/>` inside.
+//! Clients use two formats: the current `<retract/>`, and a legacy `<retract/>` wrapped in XEP-0422's `<apply-to/>`.
 
 use jiff::Timestamp;
 
 use super::datetime;
 use crate::{Child, Element, Stanza, ns};
 
-/// Feature of archives that replace retracted messages (§3).
+/// Disco feature for archives that replace retracted messages with tombstones (§3).
 pub const TOMBSTONES: &str = "urn:xmpp:message-retract:1#tombstone";
 
-/// Whether the element retracts a message, in either form.
+/// Returns whether `child` is a retraction in either format.
 #[must_use]
 pub fn is_retraction(child: &Child) -> bool {
     child.is("retract", ns::RETRACT)
         || child.is("apply-to", ns::FASTEN) && child.to_element().find("retract", ns::OLD_RETRACT).is_some()
 }
 
-/// The element with which a message retracts another one. Of both forms, it is the new one.
+/// Returns the retraction element in `message`, preferring the current format if both are present.
 #[must_use]
 pub fn find(message: &Stanza) -> Option<&Child> {
     let new = message.find("retract", ns::RETRACT);
     new.or_else(|| message.children.iter().find(|child| is_retraction(child)))
 }
 
-/// ID of the message that this one retracts.
+/// Returns the ID of the message being retracted, or `None` if `message` is not a retraction.
 #[must_use]
 pub fn retracted_id(message: &Stanza) -> Option<String> {
     find(message)?.attr("id")
 }
 
-/// ID that the sender has given to a message (XEP-0359 §4). The old form of a retraction names it.
+/// Returns the sender-assigned origin ID (XEP-0359 §4), which legacy retractions use to identify their target.
 #[must_use]
 pub fn origin_id(message: &Stanza) -> Option<String> {
     message.find("origin-id", ns::STANZA_IDS)?.attr("id")
 }
 
-/// The old form of the note that replaces `original`, which was retracted at this time.
+/// Builds the legacy `<retracted/>` marker for the tombstone of `original`.
 #[must_use]
 pub fn old_note(original: &Stanza, retracted_at: Timestamp) -> Element {
     let id = origin_id(original).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
@@ -45,8 +45,7 @@ pub fn old_note(original: &Stanza, retracted_at: Timestamp) -> Element {
         .children_from(id)
 }
 
-/// The message that replaces `original` in an archive. `retraction` is the message that retracts it, received at this
-/// time.
+/// Builds the tombstone that replaces `original` in an archive. `retracted_at` is when `retraction` was received.
 #[must_use]
 pub fn tombstone(original: &Stanza, retraction: &Stanza, retracted_at: Timestamp) -> Stanza {
     let retracted = Element::new("retracted", ns::RETRACT)

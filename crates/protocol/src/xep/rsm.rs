@@ -1,47 +1,47 @@
-//! XEP-0059: Result Set Management. Pages of a long list whose entries have ids.
+//! XEP-0059: Result Set Management (RSM), which paginates long lists by entry ID.
 
 use crate::{Condition, Element, StanzaError, ns};
 
-/// `<set/>` of a request.
+/// The `<set/>` element in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PageRequest {
-    /// Maximum number of entries; 0 asks only for the number of all entries (§2.7).
+    /// Maximum page size. A value of 0 requests only the total count (§2.7).
     pub max: Option<u32>,
-    /// Position of the page.
+    /// Which page to return.
     pub start: PageStart,
 }
 
-/// Position of a page.
+/// A page's position in the result set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PageStart {
     /// First page.
     First,
-    /// Page after the entry with this id.
+    /// The page after the entry with this ID.
     After(String),
-    /// Page before the entry with this id.
+    /// The page before the entry with this ID.
     Before(String),
     /// Last page.
     Last,
-    /// Page that begins with the entry at this position, counted from 0.
+    /// The page starting at this zero-based index.
     Index(u32),
 }
 
-/// `<set/>` of a result.
+/// The `<set/>` element in a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PageInfo {
-    /// Id of the first entry in the page, and its position in the list if that is known.
+    /// ID of the page's first entry and, if known, its index in the result set.
     pub first: Option<(String, Option<u32>)>,
-    /// Id of the last entry in the page.
+    /// ID of the page's last entry.
     pub last: Option<String>,
-    /// Number of all entries.
+    /// Total number of entries in the result set.
     pub count: Option<u32>,
 }
 
 impl PageRequest {
-    /// Parses the `<set/>` among the children of a payload; `None` if there is none.
+    /// Parses the payload's `<set/>` child. Returns `None` if there is none.
     ///
     /// # Errors
-    /// `bad-request` if a number is not valid.
+    /// Returns `bad-request` if `<max/>` or `<index/>` is not a valid number.
     pub fn find_in(payload: &Element) -> Result<Option<Self>, StanzaError> {
         let Some(set) = payload.find("set", ns::RSM) else {
             return Ok(None);
@@ -64,24 +64,24 @@ impl PageRequest {
         }))
     }
 
-    /// Id of the entry before the page, in a list that can only be read forwards; empty for the first page.
+    /// Returns the cursor for forward-only pagination: the ID to resume after, or an empty string for the first page.
     ///
     /// # Errors
-    /// `feature-not-implemented` if the page would need another order.
+    /// Returns `feature-not-implemented` if the request pages backward or jumps to an index.
     pub fn after(&self) -> Result<&str, StanzaError> {
         match &self.start {
             PageStart::First | PageStart::Index(0) => Ok(""),
             PageStart::After(id) => Ok(id),
             PageStart::Before(_) | PageStart::Last | PageStart::Index(_) => Err(StanzaError::with_text(
                 Condition::FeatureNotImplemented,
-                "this list can only be read forwards; use after",
+                "this list only supports paging forward with <after/>",
             )),
         }
     }
 }
 
 impl PageInfo {
-    /// Converts the information to XML.
+    /// Builds the `<set/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         let part = |name: &str, text: &str| Element::new(name, ns::RSM).text(text);

@@ -1,12 +1,13 @@
-//! XEP-0055: Jabber Search. Users find each other by the names of their accounts, and by those in their vCards.
+//! XEP-0055: Jabber Search, which finds users by username or vCard fields. Supports both the XEP's form and Openfire's
+//! short form, which has a single search box.
 
 use super::data_forms::{Field, FieldKind, Form, FormKind};
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
-/// First name, last name, nickname and email address of a person. Unknown ones are empty.
+/// A user's first name, last name, nickname and email address, in that order. Unknown values are empty.
 pub type Names = [String; 4];
 
-/// The fields of the XEP: name in XML and in forms, and label for people.
+/// The standard search fields, as `(name, label)` pairs.
 const FIELDS: [(&str, &str); 4] = [
     ("first", "First name"),
     ("last", "Last name"),
@@ -14,36 +15,37 @@ const FIELDS: [(&str, &str); 4] = [
     ("email", "Email address"),
 ];
 
-/// The only text field of the short form.
+/// Name of the short form's search box.
 const TEXT: &str = "search";
 
-/// Check boxes of the short form, and columns of its results.
-// COMPAT(Spark, 3.0): it knows these names from Openfire, and finds columns by their labels.
+/// The short form's checkboxes, which are also its result columns.
+// COMPAT(Spark, 3.0): expects Openfire's names and looks up columns by label.
 const PLACES: [&str; 3] = ["Username", "Name", "Email"];
 
-const INSTRUCTIONS: &str = "Fill in at least one field, or a part of it.";
-const SHORT_INSTRUCTIONS: &str = "Enter a name or an email address, or a part of it. * stands for any text.";
+const INSTRUCTIONS: &str = "Fill in at least one field. Partial matches are included.";
+const SHORT_INSTRUCTIONS: &str = "Enter all or part of a name or email address. Use * as a wildcard.";
 
 /// A search request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Search {
-    /// Texts that the names must all contain. An empty text matches every name. `*` stands for any text.
+    /// Substrings that must all occur in their respective fields. An empty string matches anything, and `*` is a
+    /// wildcard.
     pub texts: Names,
-    /// The text of the short form for the account's name, the person's name and the email address. One of these must
-    /// contain it. `None` for those that are not to be searched, and for all three without such a text.
+    /// The short form's search term for the username, name and email address, at least one of which must contain it. An
+    /// entry is `None` if its checkbox is cleared or there is no search term.
     pub any_of: [Option<String>; 3],
-    /// Whether the request is a data form. The answer is one too then.
+    /// Whether the request used a data form, in which case the response does too.
     is_form: bool,
 }
 
 impl Search {
-    /// Parses the payload of an IQ of type set, with the fields of [`search_form`] or [`short_search_form`].
+    /// Parses an IQ set payload that submits [`search_form`] or [`short_search_form`].
     ///
     /// # Errors
-    /// `not-acceptable` if all fields are empty, or if no check box is on.
+    /// Returns `not-acceptable` if all fields are empty or no checkbox is selected.
     pub fn parse(query: &Element) -> Result<Self, StanzaError> {
         let form = Form::find_in(query);
-        // COMPAT(Smack, 4.5): it can send the fields of a data form as plain elements.
+        // COMPAT(Smack, 4.5): may send data form fields as plain elements.
         let value = |name: &str| {
             let text = match &form {
                 Some(form) => form.get(name).map(str::to_owned),
@@ -53,23 +55,25 @@ impl Search {
         };
         let texts = FIELDS.map(|(name, _)| value(name).unwrap_or_default());
         let text = value(TEXT).filter(|text| !text.is_empty());
+
         let boxes = PLACES.map(value);
-        // A client that leaves all boxes out means their defaults. One that names some means only those.
+        // If the client omits all checkboxes, they default to selected. Otherwise, omitted ones count as cleared.
         let has_boxes = boxes.iter().any(Option::is_some);
         let is_on = boxes.map(|state| !has_boxes || matches!(state.as_deref(), Some("1" | "true")));
+
         let refusal = |text: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, text));
         match &text {
             None if texts.iter().all(String::is_empty) => refusal(INSTRUCTIONS),
-            Some(_) if !is_on.contains(&true) => refusal("Choose at least one of Username, Name and Email."),
+            Some(_) if !is_on.contains(&true) => refusal("Select at least one of Username, Name or Email."),
             _ => Ok(Self {
                 texts,
-                any_of: is_on.map(|is_on| text.clone().filter(|_| is_on)),
+                any_of: is_on.map(|is_on| if is_on { text.clone() } else { None }),
                 is_form: form.is_some(),
             }),
         }
     }
 
-    /// The answer with the people found.
+    /// Builds the response that lists the matching users, in the same format as the request.
     #[must_use]
     pub fn results(&self, found: &[(Jid, Names)]) -> Element {
         let query = Element::new("query", ns::SEARCH);
@@ -81,7 +85,7 @@ impl Search {
                     .children_from(values.map(|((name, _), value)| Element::new(name, ns::SEARCH).text(value)))
             }));
         }
-        // COMPAT(Spark, 3.0): it needs the columns also if nobody was found.
+        // COMPAT(Spark, 3.0): requires the column headers even when there are no results.
         let table = match self.any_of.iter().any(Option::is_some) {
             true => table(PLACES.map(|name| (name, name)), found, short_row),
             false => table(FIELDS, found, |_, names| names.clone()),
@@ -90,7 +94,7 @@ impl Search {
     }
 }
 
-/// Creates the search form of the XEP: a field for each name.
+/// Builds the standard search form, with one input per field.
 #[must_use]
 pub fn search_form() -> Element {
     let form = Form::of_type(FormKind::Form, ns::SEARCH).instruction(INSTRUCTIONS);
@@ -100,7 +104,7 @@ pub fn search_form() -> Element {
     with_plain_fields(&form)
 }
 
-/// Creates the form that clients know from Openfire: one text, and a check box for each place in which it is looked for.
+/// Builds the Openfire-style form, with a single search box and checkboxes that select the fields to search.
 #[must_use]
 pub fn short_search_form() -> Element {
     let form = Form::of_type(FormKind::Form, ns::SEARCH)
@@ -112,7 +116,7 @@ pub fn short_search_form() -> Element {
     with_plain_fields(&form)
 }
 
-/// The data form, after the plain fields for clients without data forms.
+/// Wraps `form` in a `<query/>`, preceded by plain fields for clients that do not support data forms.
 fn with_plain_fields(form: &Form) -> Element {
     Element::new("query", ns::SEARCH)
         .child(Element::new("instructions", ns::SEARCH).text(INSTRUCTIONS))
@@ -120,7 +124,7 @@ fn with_plain_fields(form: &Form) -> Element {
         .child(form.to_element())
 }
 
-/// A table with the JID and these columns, each with its name and its label.
+/// Builds a result table with a JID column followed by `columns`, which are `(name, label)` pairs.
 fn table<const N: usize>(
     columns: [(&str, &str); N],
     found: &[(Jid, Names)],
@@ -136,7 +140,7 @@ fn table<const N: usize>(
         let cells = cells.map(|((name, _), value)| cell(name, value));
         std::iter::once(cell("jid", jid.to_string())).chain(cells).collect()
     };
-    // COMPAT(Spark, 3.0): it takes the label of the first column for its name.
+    // COMPAT(Spark, 3.0): uses the first column's label as its field name.
     let jid = Field::new("jid", FieldKind::JidSingle).label("JID");
     let others = columns.map(|(name, label)| Field::new(name, FieldKind::TextSingle).label(label));
     Form {
@@ -146,7 +150,7 @@ fn table<const N: usize>(
     }
 }
 
-/// The values for [`PLACES`].
+/// Returns a user's values for the [`PLACES`] columns.
 fn short_row(jid: &Jid, [first, last, nickname, email]: &Names) -> [String; 3] {
     let full_name = format!("{first} {last}");
     let name = match full_name.trim() {
@@ -156,7 +160,8 @@ fn short_row(jid: &Jid, [first, last, nickname, email]: &Names) -> [String; 3] {
     [jid.local().unwrap_or_default(), name, email].map(str::to_owned)
 }
 
-/// Names in a vCard (XEP-0054). Without a first name, the full name counts as one, apart from the last name in it.
+/// Extracts the searchable fields from a vCard (XEP-0054). A missing first name is derived by removing the last name
+/// from the full name.
 #[must_use]
 pub fn names_in_vcard(card: &Element) -> Names {
     let text = |path: &[&str]| {

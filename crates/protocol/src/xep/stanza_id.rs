@@ -1,18 +1,18 @@
-//! XEP-0359: Unique and Stable Stanza IDs. Ids assigned by an archive.
+//! XEP-0359: Unique and Stable Stanza IDs, which archives assign to messages.
 
 use crate::{Child, Element, Jid, Stanza, ns};
 
-/// `<stanza-id/>`.
+/// A `<stanza-id/>` element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StanzaId {
-    /// Id, unique for the assigning entity.
+    /// The ID, unique among those assigned by `by`.
     pub id: String,
-    /// Entity that assigned the id.
+    /// The entity that assigned the ID.
     pub by: Jid,
 }
 
 impl StanzaId {
-    /// Converts the id to XML.
+    /// Builds the `<stanza-id/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
         Element::new("stanza-id", ns::STANZA_IDS)
@@ -20,7 +20,7 @@ impl StanzaId {
             .attr("by", &self.by)
     }
 
-    /// Parses an id; `None` for any other element or if an attribute is missing.
+    /// Parses a `<stanza-id/>`. Returns `None` for any other element, or if an attribute is missing or invalid.
     #[must_use]
     pub fn parse(child: &Child) -> Option<Self> {
         if !child.is("stanza-id", ns::STANZA_IDS) {
@@ -32,15 +32,15 @@ impl StanzaId {
         })
     }
 
-    /// Id that `by` assigned to the stanza.
+    /// Returns the ID that `by` assigned to `stanza`, if any.
     #[must_use]
     pub fn find(stanza: &Stanza, by: &Jid) -> Option<Self> {
         stanza.children.iter().filter_map(Self::parse).find(|id| id.by == *by)
     }
 }
 
-/// Removes all ids that claim to be assigned by `by`, because only `by` itself may add them (XEP-0359 §6). Ids that
-/// cannot be parsed are removed too: another parser might accept them.
+/// Removes all stanza IDs attributed to `by`, since only `by` itself may add them (XEP-0359 §6). Unparseable IDs are
+/// also removed, in case a more lenient parser would accept them.
 pub fn strip(stanza: &mut Stanza, by: &Jid) {
     stanza.children.retain(|child| {
         !child.is("stanza-id", ns::STANZA_IDS) || StanzaId::parse(child).is_some_and(|id| id.by != *by)

@@ -1,8 +1,9 @@
-//! XEP-0292: vCard4, and its conversion from and to vcard-temp (XEP-0054). Each form keeps what the other does not have.
+//! Conversion between vCard4 (XEP-0292) and vcard-temp (XEP-0054). Fields that exist only in the target format are
+//! preserved.
 
 use crate::{Element, element::Node, ns};
 
-/// Fields that both forms have.
+/// The fields common to both formats.
 const FIELDS: &[Field] = &[
     field("fn", "FN", &[text("text", "")]),
     field(
@@ -41,23 +42,23 @@ const FIELDS: &[Field] = &[
     field("url", "URL", &[uri("", "")]),
 ];
 
-/// Kinds of addresses and telephone numbers that both forms have, as vCard4 writes them.
+/// Address and phone number types common to both formats, in their vCard4 spelling.
 const KINDS: &[&str] = &["home", "work", "voice", "fax", "cell", "video", "pager"];
 
-/// A field: its name in vCard4, its name in vcard-temp, and the texts in it.
+/// Maps a field between its vCard4 name (`new`) and its vcard-temp name (`old`).
 struct Field {
     new: &'static str,
     old: &'static str,
     texts: &'static [Text],
 }
 
-/// A text in a field.
+/// Maps one text component of a field.
 struct Text {
-    /// Element in vCard4.
+    /// Element name in vCard4.
     new: &'static str,
-    /// Beginning of the text that only vCard4 has.
+    /// URI scheme that prefixes the value in vCard4 only.
     scheme: &'static str,
-    /// Element in vcard-temp; empty: the text is in the field itself.
+    /// Element name in vcard-temp, or empty if the value is the field's own text.
     old: &'static str,
 }
 
@@ -77,7 +78,7 @@ const fn uri(scheme: &'static str, old: &'static str) -> Text {
     }
 }
 
-/// Converts a vCard4 to vcard-temp. `before`: the present one, whose other fields stay.
+/// Converts a vCard4 to vcard-temp, carrying over unmapped fields from the existing vcard-temp in `before`.
 #[must_use]
 pub fn to_old(card: &Element, before: Option<&Element>) -> Element {
     let fields = card.elements().filter(|part| part.ns == ns::VCARD4).filter_map(|part| {
@@ -91,7 +92,7 @@ pub fn to_old(card: &Element, before: Option<&Element>) -> Element {
         .children_from(others.cloned())
 }
 
-/// Converts a vcard-temp to vCard4. `before`: the present one, whose other fields stay.
+/// Converts a vcard-temp to vCard4, carrying over unmapped fields from the existing vCard4 in `before`.
 #[must_use]
 pub fn to_new(card: &Element, before: Option<&Element>) -> Element {
     let fields = card.elements().filter_map(|part| {
@@ -116,6 +117,7 @@ impl Field {
             .map(Element::own_text)
             .collect();
         let kinds = KINDS.iter().filter(|kind| kinds.iter().any(|found| found == *kind));
+
         let mut old = Element::new(self.old, ns::VCARD);
         let mut seen = Vec::new();
         for text in self.texts {
@@ -134,6 +136,7 @@ impl Field {
                 name => old.child(Element::new(name, ns::VCARD).text(content)),
             };
         }
+
         match old.nodes.is_empty() {
             true => old,
             false => {
@@ -151,6 +154,7 @@ impl Field {
             .iter()
             .filter(|kind| part.find(&kind.to_uppercase(), ns::VCARD).is_some());
         let kinds: Vec<Element> = kinds.map(|kind| Element::new("text", ns::VCARD4).text(kind)).collect();
+
         let mut texts: Vec<Element> = Vec::new();
         let mut seen = Vec::new();
         for text in self.texts {
@@ -165,6 +169,7 @@ impl Field {
             let content = format!("{}{}", text.scheme, content.trim());
             texts.push(Element::new(text.new, ns::VCARD4).text(content));
         }
+
         let new = Element::new(self.new, ns::VCARD4);
         if texts.is_empty() || kinds.is_empty() {
             return new.children_from(texts);

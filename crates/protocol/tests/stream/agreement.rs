@@ -1,5 +1,5 @@
-//! Comparison with rxml, an independent strict parser: it must accept what the tokenizer accepts, with the same
-//! meaning.
+//! Differential tests against rxml, an independent strict parser. Anything the tokenizer accepts, rxml must accept and
+//! interpret identically.
 
 use proptest::prelude::*;
 
@@ -9,22 +9,22 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn on_valid_streams(stream in generator::stream()) {
+    fn agrees_on_valid_streams(stream in generator::stream()) {
         oracle::check(stream.as_bytes());
     }
 
     #[test]
-    fn on_damaged_streams(bytes in generator::damaged()) {
+    fn agrees_on_damaged_streams(bytes in generator::damaged()) {
         oracle::check(&bytes);
     }
 
     #[test]
-    fn on_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn agrees_on_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         oracle::check(&bytes);
     }
 }
 
-/// Inputs that this or other parsers once got wrong.
+/// Covers inputs that have tripped up this parser or others in the past.
 #[test]
 fn on_known_difficult_inputs() {
     let open = super::OPEN;

@@ -1,4 +1,4 @@
-//! Canonical form of stanza children, whatever form they were received in.
+//! Tests that stanza children are canonicalized, however they were written on the wire.
 
 use protocol::{
     Condition, Element, Stanza, StanzaError, StreamCondition, StreamError, ns,
@@ -24,7 +24,7 @@ fn equal_children_have_the_same_canonical_form() {
             "<a>it's \"x\" &gt; &#38; > <![CDATA[<&>]]></a>",
             "<a>it's \"x\" > &amp; > &lt;&amp;></a>",
         ),
-        // Only the end of a CDATA section must not be in a text, however it comes together.
+        // `>` is escaped only as part of `]]>`, even when that sequence spans several tokens.
         ("<a>]]&gt;></a>", "<a>]]&gt;></a>"),
         ("<a>]]<![CDATA[>]]>]>]&gt;</a>", "<a>]]&gt;]>]></a>"),
         ("<a><![CDATA[]]]><![CDATA[]>]]></a>", "<a>]]&gt;</a>"),
@@ -85,12 +85,12 @@ fn equal_children_have_the_same_canonical_form() {
     }
 }
 
-/// Otherwise a sender could fill the memory with elements that the server removes.
+/// If the children shared a buffer, a sender could pin memory with elements that the server strips.
 #[test]
 fn a_removed_child_leaves_the_memory() {
     let large = "x".repeat(10_000);
     let stanza = format!("<message><body>hi</body><a xmlns='u'>{large}</a><b xmlns='u'/></message>");
-    let stanza = Stanza::parse(stanza.as_bytes()).expect("it is well-formed");
+    let stanza = Stanza::parse(stanza.as_bytes()).expect("test XML is well-formed");
     assert_eq!(stanza.children.len(), 3);
     assert!(stanza.children.iter().all(|child| child.bytes().is_unique()));
 }

@@ -1,4 +1,4 @@
-//! Frames do not depend on the borders of chunks.
+//! Tests that the tokenizer's output is independent of chunk boundaries.
 
 use proptest::prelude::*;
 use protocol::{
@@ -8,7 +8,7 @@ use protocol::{
 
 use super::{OPEN, describe, generator};
 
-/// Frames of these bytes, split at these positions. The limits apply after the stream header.
+/// Tokenizes `bytes` split at the offsets in `cuts`. `limits` takes effect after the stream header.
 fn frames(bytes: &[u8], cuts: &[usize], limits: Limits) -> Vec<String> {
     let mut tokenizer = Tokenizer::new(ns::CLIENT, Limits::client());
     let mut frames = Vec::new();
@@ -33,7 +33,7 @@ fn frames(bytes: &[u8], cuts: &[usize], limits: Limits) -> Vec<String> {
     frames
 }
 
-/// The normal limits, or ones that are exceeded anywhere: by stanzas, or also by those that are read past.
+/// Generates either the default limits or tight ones, which can trip at any point in a stanza or while skipping it.
 fn limits() -> impl Strategy<Value = Limits> {
     let stanza_bytes = prop_oneof![Just(Limits::client().stanza_bytes), 1..200_usize];
     let nodes = prop_oneof![Just(Limits::client().nodes), 1..8_usize];
@@ -54,7 +54,7 @@ proptest! {
     })]
 
     #[test]
-    fn chunk_borders_do_not_change_the_frames(
+    fn chunk_boundaries_do_not_affect_frames(
         bytes in generator::damaged(),
         cuts in proptest::collection::vec(any::<prop::sample::Index>(), 0..12),
         limits in limits(),
@@ -87,7 +87,7 @@ fn a_chunk_may_end_at_any_byte() {
         "<message><a:b xmlns:a='u'/></message>",
     ] {
         let stream = [OPEN, inside].concat();
-        // The limits are exceeded at each byte, or not at all.
+        // Hit the size limit at every offset, and also try a limit that the input fits within.
         let sizes = (1..inside.len() + 2).flat_map(|stanza_bytes| [0, 5, 100].map(|skipped| (stanza_bytes, skipped)));
         for (stanza_bytes, skipped_bytes) in sizes {
             let limits = Limits {
@@ -101,7 +101,7 @@ fn a_chunk_may_end_at_any_byte() {
                 let frames = frames(stream.as_bytes(), &cuts, limits);
                 assert_eq!(
                     frames, whole,
-                    "{inside} at {cuts:?}, {stanza_bytes} and {skipped_bytes} bytes"
+                    "{inside} split at {cuts:?}, stanza_bytes={stanza_bytes}, skipped_bytes={skipped_bytes}"
                 );
             }
         }

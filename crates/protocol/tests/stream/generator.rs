@@ -1,8 +1,8 @@
-//! Random streams for property tests: valid ones in many forms, and damaged ones.
+//! Proptest strategies that generate syntactically varied XML streams and corrupted versions of them.
 
 use proptest::{collection::vec, prelude::*, sample::select};
 
-/// An element with its tags, in all forms that XML allows and some that it does not.
+/// Generates an element using the full range of XML syntax, including some invalid constructs.
 fn element() -> impl Strategy<Value = String> {
     let leaf = (tag(), text()).prop_map(|(tag, text)| wrap(&tag, &text));
     leaf.prop_recursive(4, 24, 4, |inner| {
@@ -10,7 +10,7 @@ fn element() -> impl Strategy<Value = String> {
     })
 }
 
-/// A stream of such elements.
+/// Generates a stream header followed by first-level elements and, optionally, the closing tag.
 pub(crate) fn stream() -> impl Strategy<Value = String> {
     let first_level = prop_oneof![
         3 => (select(STANZAS), vec(element(), 0..4)).prop_map(|(tag, inside)| wrap(&tag.into(), &inside.concat())),
@@ -25,7 +25,7 @@ pub(crate) fn stream() -> impl Strategy<Value = String> {
         .prop_map(|(open, inside, close)| [open, &inside.concat(), close].concat())
 }
 
-/// A stream with some bytes removed, repeated or changed, or with pieces of XML syntax inserted.
+/// Generates a stream and corrupts it by deleting, repeating or altering bytes, or by inserting XML fragments.
 pub(crate) fn damaged() -> impl Strategy<Value = Vec<u8>> {
     let damage = (0..5_u8, any::<prop::sample::Index>(), 0..12_usize, select(PIECES));
     (stream(), vec(damage, 0..4)).prop_map(|(stream, damages)| {
@@ -45,11 +45,12 @@ pub(crate) fn damaged() -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// Content of a start tag, and the name for the end tag.
+/// A start tag, split into its name and its serialized attributes.
 #[derive(Debug, Clone)]
 pub(crate) struct Tag {
     name: String,
     rest: String,
+    /// Whether to use a self-closing tag if the element is empty.
     is_short: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Hostile XML: items 1 to 48 of a checklist, as far as they concern the tokenizer. Each input is sent at once, byte by
-//! byte and in pieces, with the limits before and after authentication.
+//! Tests the tokenizer against malicious XML, covering the applicable items among 1 to 48 of a checklist. Each input is
+//! fed whole, byte by byte and in small chunks, under both the pre- and post-authentication limits.
 
 use protocol::{
     StreamCondition::{self, *},
@@ -9,12 +9,12 @@ use protocol::{
 
 use super::{OPEN, read, read_with};
 
-/// Checks that `inside`, sent after the header, ends the stream with one of these conditions.
+/// Asserts that sending `inside` after the stream header fails with one of the `allowed` conditions.
 fn refused(item: u32, inside: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
     refused_raw(item, [OPEN.as_bytes(), inside.as_ref()].concat(), allowed);
 }
 
-/// Checks that these bytes, sent from the start of a stream, end it with one of these conditions.
+/// Asserts that a stream starting with `bytes` fails with one of the `allowed` conditions.
 fn refused_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
     let bytes = bytes.as_ref();
     for limits in [Limits::before_authentication(), Limits::client()] {
@@ -23,7 +23,7 @@ fn refused_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) 
             let text = String::from_utf8_lossy(&bytes[..bytes.len().min(300)]);
             assert!(
                 outcome.error.is_some_and(|error| allowed.contains(&error)),
-                "item {item} in chunks of {chunk}: {outcome:?} of {text}"
+                "item {item} in chunks of {chunk}: got {outcome:?} for {text}"
             );
             let frames = outcome.frames.iter().filter(|frame| *frame != "open").count();
             assert_eq!(frames, 0, "item {item} returned frames: {outcome:?}");
@@ -31,7 +31,7 @@ fn refused_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) 
     }
 }
 
-/// Checks that `inside`, sent after the header, results in these frames.
+/// Asserts that sending `inside` after the stream header yields `frames`.
 fn accepted(item: u32, inside: impl AsRef<[u8]>, frames: &[&str]) {
     let bytes = [OPEN.as_bytes(), inside.as_ref()].concat();
     for chunk in [bytes.len(), 1, 7] {
@@ -41,7 +41,7 @@ fn accepted(item: u32, inside: impl AsRef<[u8]>, frames: &[&str]) {
     }
 }
 
-/// Checks that endless input is refused early: at most one chunk after the limit.
+/// Asserts that unbounded input is rejected within one chunk of reaching the size limit.
 fn bounded(item: u32, begin: &str, next: impl Fn(usize) -> String, allowed: &[StreamCondition]) {
     const CHUNK: usize = 1024;
     for limits in [Limits::before_authentication(), Limits::client()] {
@@ -284,7 +284,7 @@ fn endless_input_is_refused_before_it_is_stored() {
     bounded(8, "<?", x, &[PolicyViolation]);
 }
 
-/// A prefix of one letter may stand for a long namespace, so small input could become large output.
+/// A one-character prefix can stand for a long namespace, which would otherwise allow an amplification attack.
 #[test]
 fn small_input_cannot_become_large_output() {
     let long = "u".repeat(1000);
@@ -356,7 +356,7 @@ fn white_space_is_limited_too() {
         Some(PolicyViolation),
         "item 41"
     );
-    // Between stanzas, white space is a keep-alive. Only a flood is refused, and each element resets the count.
+    // Whitespace between stanzas is a keepalive, so only a flood is rejected. Each element resets the count.
     let keep_alive = [OPEN, &blank, "<presence/>"].concat();
     assert_eq!(read(keep_alive.as_bytes(), 1024, limits).error, None, "item 41");
     let mut tokenizer = Tokenizer::new(ns::CLIENT, limits);
@@ -451,7 +451,7 @@ fn malformed_tags_are_refused() {
         let outcome = read([OPEN, inside].concat().as_bytes(), 1, Limits::client());
         assert!(
             outcome.error.is_some_and(|error| allowed.contains(&error)),
-            "item {item}: {outcome:?} of {inside}"
+            "item {item}: got {outcome:?} for {inside}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Memory of an idle connection.
+//! Tests the memory footprint of an idle connection.
 
 use protocol::{
     ns,

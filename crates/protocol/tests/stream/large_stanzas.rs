@@ -1,4 +1,4 @@
-//! Stanzas that exceed a limit: they are refused, and the stream continues after their end.
+//! Tests that a stanza exceeding a limit is rejected and skipped without closing the stream.
 
 use proptest::prelude::*;
 use protocol::{
@@ -8,14 +8,14 @@ use protocol::{
 
 use super::{OPEN, generator, oracle, read};
 
-/// Stanzas have 100 bytes at most. Of larger ones, 1,000 bytes are read past.
+/// Limits stanzas to 100 bytes, and skips up to 1,000 bytes of an oversized one.
 const LIMITS: Limits = Limits {
     stanza_bytes: 100,
     skipped_bytes: 1000,
     ..Limits::client()
 };
 
-/// Reads these stanzas after a stream header, which is not limited.
+/// Tokenizes a stream, applying `limits` only after the stream header.
 fn read_stanzas(bytes: &[u8], chunk: usize, limits: Limits) -> (Vec<Frame>, Option<StreamCondition>) {
     let (mut tokenizer, mut frames) = (Tokenizer::new(ns::CLIENT, Limits::client()), Vec::new());
     for mut input in bytes.chunks(chunk.max(1)) {
@@ -31,7 +31,7 @@ fn read_stanzas(bytes: &[u8], chunk: usize, limits: Limits) -> (Vec<Frame>, Opti
     (frames, None)
 }
 
-/// The frame as XML. Of a stanza that was refused, only the header is left.
+/// Formats a frame for comparison. Stanzas are reduced to their header, which is all that a rejected stanza retains.
 fn header(frame: &Frame) -> String {
     match frame {
         Frame::Stanza(stanza) => {
@@ -62,7 +62,7 @@ fn a_large_stanza_is_refused_and_the_next_one_is_read() {
         "<a/>".repeat(40),
         "</a  >".repeat(10).replace("</a", "<a></a"),
         format!("{text}<body/>"),
-        // Nothing in it is used, so it need not be correct.
+        // Skipped content is not validated, so it need not be well-formed.
         format!("<body>{text}&nothing;\u{1}</body>"),
     ] {
         let stanzas = format!("<message id='1' to='romeo@example.org'>{inside}</message> <presence/>");
@@ -115,7 +115,7 @@ fn a_stanza_is_incomplete_until_its_end_was_read_past() {
     let (frame, is_partial) = next(&format!("<message><body>{}", "x".repeat(200)));
     assert!(
         frame.as_ref().is_some_and(is_refused),
-        "the error does not wait for the end"
+        "rejection should be reported before the stanza ends"
     );
     assert!(is_partial);
     assert!(matches!(next("more</body></messag"), (None, true)));
@@ -127,7 +127,7 @@ fn a_stanza_is_incomplete_until_its_end_was_read_past() {
 fn the_stream_ends_if_nothing_can_be_refused_or_no_end_comes() {
     let text = "x".repeat(200);
     for (inside, condition) in [
-        // Without its start tag, nobody knows what it is.
+        // An element cannot be identified without its complete start tag.
         (format!("<message id='{text}'/>"), StreamCondition::PolicyViolation),
         (format!("<a xmlns='u'>{text}</a>"), StreamCondition::PolicyViolation),
         (
@@ -152,7 +152,7 @@ fn the_stream_ends_if_nothing_can_be_refused_or_no_end_comes() {
             assert_eq!(error, Some(condition), "{inside} in chunks of {chunk}");
         }
     }
-    // Without this limit, as before a login, the first stanza that is too large ends the stream.
+    // With skipping disabled, as it is before authentication, the first oversized stanza closes the stream.
     let strict = Limits {
         skipped_bytes: 0,
         ..LIMITS
@@ -164,9 +164,9 @@ fn the_stream_ends_if_nothing_can_be_refused_or_no_end_comes() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The tokenizer finds the end of each large stanza where the other parser finds it.
+    /// Skipping an oversized stanza must stop exactly where a full parse would.
     #[test]
-    fn the_frames_after_a_large_stanza_are_the_same(stream in generator::stream(), stanza_bytes in 1..200_usize) {
+    fn skipping_does_not_affect_later_frames(stream in generator::stream(), stanza_bytes in 1..200_usize) {
         oracle::check(stream.as_bytes());
         let (whole, whole_error) = read_stanzas(stream.as_bytes(), stream.len(), Limits::client());
         let limits = Limits { stanza_bytes, skipped_bytes: 1 << 20, ..Limits::client() };
@@ -178,7 +178,7 @@ proptest! {
                 prop_assert_eq!(format!("{frame:?}"), format!("{expected:?}"));
             }
         }
-        // Errors in a stanza that is read past are not found.
+        // Errors inside a skipped stanza go undetected.
         match (whole_error, error) {
             (None, None) => prop_assert_eq!(frames.len(), whole.len()),
             (None, Some(condition)) => prop_assert_eq!(condition, StreamCondition::PolicyViolation),
@@ -202,7 +202,7 @@ fn the_announced_limit_is_exact() {
     }
 }
 
-/// A stanza within the limit can need far more memory than its bytes.
+/// A stanza within the size limit can take far more space in memory than on the wire.
 #[test]
 fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
     let children = |namespace: usize| format!("<x xmlns='{}'>{}</x>", "n".repeat(namespace), "<a/>".repeat(8000));
@@ -220,7 +220,7 @@ fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
     }
 }
 
-/// The pattern once for each number, which replaces `#`.
+/// Repeats `pattern` for each of `numbers`, substituting the number for `#`.
 fn each(numbers: std::ops::Range<usize>, pattern: &str) -> String {
     numbers.map(|at| pattern.replace('#', &at.to_string())).collect()
 }
@@ -229,7 +229,7 @@ fn nested(tag: &str, depth: usize) -> String {
     format!("<a{tag}>").repeat(depth) + &"</a>".repeat(depth)
 }
 
-/// Payloads that are within the limits as they are, and exceed one when they are written again.
+/// Returns payloads that are within the limits as received but exceed one when re-serialized.
 fn growing_payloads() -> [String; 5] {
     let declare = |numbers| each(numbers, " xmlns:p#='u:#'");
     let using = |count| each(0..count, " p#:k=''");
@@ -279,7 +279,7 @@ fn a_stanza_that_exceeds_any_limit_before_or_after_rewriting_is_refused_and_the_
     }
 }
 
-/// Earlier versions have accepted and stored such stanzas.
+/// Earlier versions accepted and stored such stanzas.
 #[test]
 fn a_stored_stanza_that_exceeds_a_limit_can_be_read_and_is_known_as_too_complex() {
     let stored = |inside: &str| Stanza::parse(format!("<message>{inside}</message>").as_bytes()).unwrap();

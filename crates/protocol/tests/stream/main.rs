@@ -1,5 +1,5 @@
-//! Tests of the tokenizer's public interface: hostile input, canonical form, chunk borders, and a comparison with an
-//! independent strict parser.
+//! Integration tests for the tokenizer: hostile input, canonicalization, chunk boundaries, and differential testing
+//! against an independent strict parser.
 #![allow(clippy::unwrap_used)]
 
 mod agreement;
@@ -21,17 +21,17 @@ use protocol::{
 /// Header of a client stream.
 const OPEN: &str = "<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams' to='example.org' version='1.0'>";
 
-/// Result of reading some bytes.
+/// The result of tokenizing some input.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
-    /// Frames as XML, or as a word for the stream's own tags.
+    /// Each frame as XML, or `open` and `close` for the stream's own tags.
     frames: Vec<String>,
     error: Option<StreamCondition>,
-    /// Bytes read until the last frame or the error.
+    /// Bytes fed to the tokenizer before the input ran out or an error occurred.
     taken: usize,
 }
 
-/// Reads bytes on a client's stream in chunks of the given size.
+/// Tokenizes `bytes` as a client stream, in chunks of `chunk` bytes.
 fn read(bytes: &[u8], chunk: usize, limits: Limits) -> Outcome {
     read_with(&mut Tokenizer::new(ns::CLIENT, limits), bytes, chunk)
 }

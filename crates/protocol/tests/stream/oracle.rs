@@ -1,5 +1,5 @@
-//! Comparison with rxml, an independent strict parser: whatever the tokenizer accepts, rxml must understand in the same
-//! way.
+//! A test oracle built on rxml, an independent strict parser. Anything the tokenizer accepts, rxml must interpret
+//! identically.
 
 use protocol::{
     Child, Element, Stanza, StreamCondition,
@@ -9,13 +9,13 @@ use protocol::{
 };
 use rxml::{Event, Options, Parse, Parser, WithOptions, error::EndOrError};
 
-/// Result of the tokenizer.
+/// The tokenizer's output for one input.
 pub(crate) struct TokenizerResult {
     pub(crate) frames: Vec<Frame>,
     pub(crate) error: Option<StreamCondition>,
-    /// Whether the error is a repeated attribute. rxml does not notice a default namespace that is declared twice.
+    /// Whether the error was a duplicate attribute. rxml fails to detect a duplicate default namespace declaration.
     pub(crate) is_repeated_attribute: bool,
-    /// Whether an element is incomplete.
+    /// Whether the input ended in the middle of an element.
     pub(crate) is_partial: bool,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn run_tokenizer(bytes: &[u8], chunk: usize) -> TokenizerResult {
                 Ok(None) => break,
                 Err(error) => {
                     ours.error = Some(error.condition);
-                    ours.is_repeated_attribute = error.text.is_some_and(|text| text.ends_with("twice"));
+                    ours.is_repeated_attribute = error.text.is_some_and(|text| text.ends_with("duplicate attribute"));
                     return ours;
                 }
             }
@@ -44,9 +44,9 @@ pub(crate) fn run_tokenizer(bytes: &[u8], chunk: usize) -> TokenizerResult {
     ours
 }
 
-/// Result of rxml.
+/// rxml's output for one input.
 struct RxmlResult {
-    /// Complete elements below the root.
+    /// Completed first-level elements.
     elements: Vec<Element>,
     is_open: bool,
     is_closed: bool,
@@ -111,8 +111,8 @@ impl RxmlResult {
     }
 }
 
-/// Normalises line ends, as XML 1.0 §2.11 demands before parsing. rxml does it while parsing, and fails on a carriage
-/// return in an attribute.
+/// Normalizes line endings ahead of parsing, as XML 1.0 §2.11 specifies. rxml does this during parsing instead, and
+/// fails on a carriage return in an attribute.
 fn with_normal_line_ends(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     for (at, &byte) in bytes.iter().enumerate() {
@@ -125,20 +125,20 @@ fn with_normal_line_ends(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Removes valid input before the header (XML 1.0 §2.8) that rxml refuses: a byte order mark, or white space without an
-/// XML declaration after it.
+/// Strips leading input that is valid (XML 1.0 §2.8) but that rxml rejects: a byte order mark, or whitespace not
+/// followed by an XML declaration.
 fn without_lead(bytes: &[u8]) -> &[u8] {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let trimmed = bytes.trim_ascii_start();
     if trimmed.starts_with(b"<?") { bytes } else { trimmed }
 }
 
-/// Maps both content namespaces to one.
+/// Maps `jabber:server` to `jabber:client`, as the tokenizer does.
 fn folded(ns: &str) -> &str {
     if ns == ns::SERVER { ns::CLIENT } else { ns }
 }
 
-/// The tree with sorted attributes and joined texts.
+/// Returns a copy of the tree with attributes sorted and adjacent text nodes merged.
 fn normal(element: &Element) -> Element {
     let mut out = Element::new(&element.name, &element.ns);
     out.attributes = element.attributes.clone();
@@ -154,12 +154,12 @@ fn normal(element: &Element) -> Element {
     out
 }
 
-/// Panics if the two parsers disagree about these bytes of a client stream, if chunk borders matter, or if written
-/// stanzas
-/// are parsed differently.
+/// Parses `bytes` as a client stream and panics if the two parsers disagree, if chunk boundaries affect the result, or
+/// if a stanza does not round-trip.
 pub(crate) fn check(bytes: &[u8]) {
     let ours = run_tokenizer(bytes, bytes.len());
     check_chunks(bytes, &ours);
+
     let theirs = run_rxml(&with_normal_line_ends(without_lead(bytes)));
     let elements = ours
         .frames
@@ -174,6 +174,7 @@ pub(crate) fn check(bytes: &[u8]) {
         check_frame(frame, element);
         understood += 1;
     }
+
     assert!(
         ours.frames.is_empty() || theirs.is_open,
         "only the tokenizer accepts the header"
@@ -185,9 +186,10 @@ pub(crate) fn check(bytes: &[u8]) {
         );
         assert_eq!(theirs.elements.len(), understood, "only rxml accepts an element");
     }
-    // Before the header, the tokenizer reports an error at the first byte that cannot begin one.
+    // Errors before the header are exempt, because there the tokenizer fails on the first byte that cannot start a
+    // header.
     if ours.error == Some(StreamCondition::NotWellFormed) && !ours.frames.is_empty() && !ours.is_repeated_attribute {
-        // rxml may still wait for the end of something that cannot become valid.
+        // rxml may still be waiting for the end of a construct that can never become valid.
         assert!(
             theirs.is_refused || theirs.elements.len() <= understood,
             "only rxml accepts the input after {understood} elements"
@@ -231,7 +233,7 @@ fn check_stanza(stanza: &Stanza, theirs: &Element) {
     let jid = |name| {
         theirs
             .get(name)
-            .map(|jid| jid.parse().expect("the tokenizer accepted the address"))
+            .map(|jid| jid.parse().expect("tokenizer accepted this JID"))
     };
     assert_eq!((&stanza.to, &stanza.from), (&jid("to"), &jid("from")));
     assert_eq!(stanza.id.as_deref(), theirs.get("id"));
@@ -244,17 +246,17 @@ fn check_stanza(stanza: &Stanza, theirs: &Element) {
         .iter()
         .map(|child| normal(&child.to_element()))
         .collect();
-    assert!(children.iter().eq(theirs.elements()), "{children:?} is not {theirs:?}");
+    assert!(children.iter().eq(theirs.elements()), "children differ: {children:?} vs. {theirs:?}");
 }
 
-/// Checks that a written stanza has the same meaning for rxml and for the tokenizer, to the byte.
+/// Asserts that both parsers agree on a serialized stanza, and that it round-trips byte for byte.
 fn check_canonical(stanza: &Stanza) {
     let mut xml = b"<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>".to_vec();
     stanza.write(&mut xml);
     let theirs = run_rxml(&xml);
-    assert!(!theirs.is_refused, "rxml refuses {}", String::from_utf8_lossy(&xml));
+    assert!(!theirs.is_refused, "rxml rejected {}", String::from_utf8_lossy(&xml));
     assert_eq!(theirs.elements, [normal(&stanza.to_element())]);
-    let again = Stanza::parse(stanza.to_xml().as_bytes()).expect("written stanzas can be parsed");
+    let again = Stanza::parse(stanza.to_xml().as_bytes()).expect("serialized stanza should parse");
     assert_eq!(again.to_xml(), stanza.to_xml());
     for child in &stanza.children {
         assert_eq!(Child::from_element(&child.to_element()), *child);

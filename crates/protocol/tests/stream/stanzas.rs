@@ -142,7 +142,7 @@ fn both_content_namespaces_have_the_same_canonical_form() {
     assert_eq!(outcome.error, Some(InvalidNamespace));
 }
 
-/// Single elements, such as WebSocket messages (RFC 7395).
+/// Covers standalone elements, such as WebSocket messages (RFC 7395).
 #[test]
 fn document_must_be_one_element() {
     let framing = "urn:ietf:params:xml:ns:xmpp-framing";

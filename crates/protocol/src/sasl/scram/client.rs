@@ -1,4 +1,4 @@
-//! SCRAM client, for tests, probes and outgoing logins.
+//! The client side of SCRAM, used by tests, probes and outbound connections.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,7 +7,7 @@ use super::message::{escaped, server_first};
 use super::{DerivedKeys, Hash};
 use crate::sasl::ChannelBinding;
 
-/// A login in progress.
+/// Client state for one SCRAM exchange.
 #[derive(Debug)]
 pub struct Client {
     hash: Hash,
@@ -17,19 +17,19 @@ pub struct Client {
     nonce: String,
 }
 
-/// Error in the server's challenge.
+/// The reason a server challenge is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     /// The challenge violates the grammar.
-    #[error("the server's challenge is malformed")]
+    #[error("malformed server challenge")]
     Malformed,
-    /// The nonce does not continue the client's, so the challenge belongs to another login.
-    #[error("the server's nonce does not begin with ours")]
+    /// The server's nonce does not extend the client's, so the challenge belongs to a different exchange.
+    #[error("server nonce does not extend the client nonce")]
     Nonce,
 }
 
 impl Client {
-    /// Starts a login without channel binding. The nonce must be new.
+    /// Starts an exchange without channel binding. `nonce` must never be reused.
     #[must_use]
     pub fn new(hash: Hash, username: &str, nonce: &str) -> Self {
         Self {
@@ -49,24 +49,24 @@ impl Client {
         self
     }
 
-    /// Replaces the GS2 header: `y,,` for a client that was offered no channel binding, `n,a=…,` for an authorization
-    /// identity.
+    /// Overrides the GS2 header. Use `y,,` to signal that the server offered no channel binding, or `n,a=…,` to request
+    /// an authorization identity.
     #[must_use]
     pub fn with_header(mut self, header: &str) -> Self {
         header.clone_into(&mut self.gs2_header);
         self
     }
 
-    /// The client-first-message.
+    /// Returns the client-first-message.
     #[must_use]
     pub fn first(&self) -> String {
         format!("{}{}", self.gs2_header, self.first_bare)
     }
 
-    /// Returns the client-final-message and the server-final-message to expect.
+    /// Returns the client-final-message for `challenge`, along with the expected server-final-message.
     ///
     /// # Errors
-    /// If the challenge is malformed or belongs to another login.
+    /// Fails if the challenge is malformed or belongs to a different exchange.
     pub fn answer(&self, challenge: &str, password: &str) -> Result<(String, String), ClientError> {
         let (nonce, salt, iterations) = server_first(challenge).map_err(|_| ClientError::Malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
@@ -74,6 +74,7 @@ impl Client {
         }
         let salt = STANDARD.decode(salt).map_err(|_| ClientError::Malformed)?;
         let iterations = iterations.parse().map_err(|_| ClientError::Malformed)?;
+
         let keys = DerivedKeys::from_password(self.hash, password, &salt, iterations);
         let binding = STANDARD.encode([self.gs2_header.as_bytes(), &self.channel_data].concat());
         let without_proof = format!("c={binding},r={nonce}");

@@ -1,4 +1,4 @@
-//! Hash functions of SCRAM and the functions built from them (RFC 5802 §2.2).
+//! SCRAM's cryptographic primitives: `H`, `HMAC` and `Hi` (RFC 5802 §2.2).
 
 use std::fmt;
 use std::ops::Deref;
@@ -8,16 +8,16 @@ use sha1::Sha1;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// Hash function of a SCRAM mechanism.
+/// The hash function underlying a SCRAM mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Hash {
-    /// SCRAM-SHA-1: for old clients.
+    /// SCRAM-SHA-1, for older clients.
     Sha1,
     /// SCRAM-SHA-256.
     Sha256,
 }
 
-/// Output of a hash function: 20 or 32 bytes.
+/// A digest: 20 bytes for SHA-1 or 32 bytes for SHA-256.
 #[derive(Clone, Copy)]
 pub struct Output {
     bytes: [u8; Self::MAX_BYTES],
@@ -25,7 +25,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Longest output of the supported functions.
+    /// Size of the largest supported digest.
     pub const MAX_BYTES: usize = 32;
 
     fn new(output: &[u8]) -> Self {
@@ -37,16 +37,15 @@ impl Output {
         }
     }
 
-    /// Bitwise exclusive or with a value of the same length.
+    /// XORs the digest with `other`, which must have the same length.
     pub(super) fn xor(mut self, other: &[u8]) -> Self {
-        debug_assert_eq!(self.len, other.len(), "both come from the same hash function");
+        debug_assert_eq!(self.len, other.len(), "operands must come from the same hash function");
         for (byte, other) in self.bytes.iter_mut().zip(other) {
             *byte ^= other;
         }
         self
     }
 
-    /// Compares in constant time.
     pub(crate) fn is(&self, other: &[u8]) -> bool {
         self.ct_eq(other).into()
     }
@@ -61,14 +60,14 @@ impl Deref for Output {
 }
 
 impl fmt::Debug for Output {
-    /// Hides the bytes: keys and proofs must not be logged.
+    /// Omits the bytes to keep keys and proofs out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Output({} bytes)", self.len)
     }
 }
 
 impl Hash {
-    /// Length of the output in bytes.
+    /// Returns the digest size in bytes.
     #[must_use]
     pub const fn output_bytes(self) -> usize {
         match self {
@@ -77,7 +76,7 @@ impl Hash {
         }
     }
 
-    /// `H(str)` of RFC 5802.
+    /// Computes `H(str)` from RFC 5802.
     #[must_use]
     pub fn digest(self, data: &[u8]) -> Output {
         match self {
@@ -86,7 +85,7 @@ impl Hash {
         }
     }
 
-    /// `HMAC(key, str)` of RFC 5802; `str` may be given in pieces.
+    /// Computes `HMAC(key, str)` from RFC 5802, where `str` is the concatenation of `data`.
     #[must_use]
     pub fn hmac(self, key: &[u8], data: &[&[u8]]) -> Output {
         match self {
@@ -95,7 +94,7 @@ impl Hash {
         }
     }
 
-    /// `Hi(str, salt, i)` of RFC 5802: PBKDF2. Slow by design (milliseconds).
+    /// Computes `Hi(str, salt, i)` from RFC 5802, which is PBKDF2. Deliberately slow: a call takes milliseconds.
     #[must_use]
     pub fn stretch(self, password: &[u8], salt: &[u8], iterations: u32) -> Output {
         match self {

@@ -4,21 +4,21 @@ use std::fmt;
 
 use super::{Hash, Output};
 
-/// Borrowed keys of an account for one hash function.
+/// A borrowed view of an account's SCRAM keys for one hash function.
 #[derive(Clone, Copy)]
 pub struct Keys<'a> {
-    /// Salt.
+    /// PBKDF2 salt.
     pub salt: &'a [u8],
-    /// Iteration count.
+    /// PBKDF2 iteration count.
     pub iterations: u32,
-    /// `StoredKey`.
+    /// The `StoredKey`, used to verify the client's proof.
     pub stored_key: &'a [u8],
-    /// `ServerKey`.
+    /// The `ServerKey`, used to authenticate the server to the client.
     pub server_key: &'a [u8],
 }
 
 impl fmt::Debug for Keys<'_> {
-    /// Hides the keys, which must not be logged.
+    /// Omits the keys to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keys")
             .field("iterations", &self.iterations)
@@ -37,7 +37,8 @@ pub struct DerivedKeys {
 }
 
 impl DerivedKeys {
-    /// Derives keys from a password normalised by [`saslprep`](crate::sasl::saslprep). Slow by design (milliseconds).
+    /// Derives keys from a password normalized by [`saslprep`](crate::sasl::saslprep). Deliberately slow: a call takes
+    /// milliseconds.
     #[must_use]
     pub fn from_password(hash: Hash, password: &str, salt: &[u8], iterations: u32) -> Self {
         Self::from_salted(hash, &hash.stretch(password.as_bytes(), salt, iterations))

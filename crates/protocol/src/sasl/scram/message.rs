@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::sasl::Failure;
 
-/// Longest nonce accepted from a client. The RFC sets no limit; clients send 16 to 50 characters.
+/// Maximum length of a client nonce. The RFC sets no limit; in practice, clients send 16 to 50 characters.
 pub const GS2_NONCE_MAX_BYTES: usize = 256;
 
 /// Channel binding flag at the start of a client-first-message.
@@ -25,7 +25,7 @@ pub(super) struct First<'a> {
     pub(super) authzid: Option<Cow<'a, str>>,
     pub(super) username: Cow<'a, str>,
     pub(super) nonce: &'a str,
-    /// Length of the header; the bare message follows it.
+    /// Length of the GS2 header, and thus the offset of `client-first-message-bare`.
     pub(super) header_bytes: usize,
 }
 
@@ -33,7 +33,7 @@ impl<'a> First<'a> {
     pub(super) fn parse(message: &'a str) -> Result<Self, Failure> {
         let mut fields = message.splitn(3, ',');
         let (Some(flag), Some(authzid), Some(bare)) = (fields.next(), fields.next(), fields.next()) else {
-            return Err(Failure::malformed("the message has no GS2 header"));
+            return Err(Failure::malformed("missing GS2 header"));
         };
         let header_bytes = flag.len() + authzid.len() + 2;
         let mut attributes = bare.split(',');
@@ -56,7 +56,7 @@ fn parse_flag(text: &str) -> Result<Gs2Flag<'_>, Failure> {
         "y" => Ok(Gs2Flag::NotOffered),
         _ => match text.strip_prefix("p=") {
             Some(binding) if !binding.is_empty() => Ok(Gs2Flag::Bound(binding)),
-            _ => Err(Failure::malformed("the channel-binding flag is none of n, y and p=")),
+            _ => Err(Failure::malformed("channel binding flag must be n, y or p=")),
         },
     }
 }
@@ -65,7 +65,7 @@ fn parse_authzid(text: &str) -> Result<Option<Cow<'_, str>>, Failure> {
     match text.strip_prefix("a=") {
         Some(authzid) => parse_name(authzid).map(Some),
         None if text.is_empty() => Ok(None),
-        None => Err(Failure::malformed("the authorization identity does not begin with a=")),
+        None => Err(Failure::malformed("authorization identity must start with a=")),
     }
 }
 
@@ -82,9 +82,9 @@ impl<'a> Final<'a> {
     pub(super) fn parse(message: &'a str) -> Result<Self, Failure> {
         let (without_proof, proof) = message
             .rsplit_once(",p=")
-            .ok_or_else(|| Failure::malformed("the message has no proof"))?;
+            .ok_or_else(|| Failure::malformed("missing proof"))?;
         if proof.contains(',') {
-            return Err(Failure::malformed("the proof is not the last attribute"));
+            return Err(Failure::malformed("proof must be the last attribute"));
         }
         let mut attributes = without_proof.split(',');
         let binding = attribute(attributes.next(), "c=")?;
@@ -99,7 +99,7 @@ impl<'a> Final<'a> {
     }
 }
 
-/// Parses a `server-first-message`: nonce, salt in base64, iteration count.
+/// Parses a `server-first-message` into its nonce, base64 salt and iteration count.
 pub(super) fn server_first(message: &str) -> Result<(&str, &str, &str), Failure> {
     let mut attributes = message.split(',');
     let nonce = attribute(attributes.next(), "r=")?;
@@ -110,43 +110,43 @@ pub(super) fn server_first(message: &str) -> Result<(&str, &str, &str), Failure>
 }
 
 fn attribute<'a>(field: Option<&'a str>, name: &str) -> Result<&'a str, Failure> {
-    let field = field.ok_or_else(|| Failure::malformed("an attribute is missing"))?;
+    let field = field.ok_or_else(|| Failure::malformed("missing attribute"))?;
     match field.strip_prefix(name) {
         Some(value) => Ok(value),
         None if field.starts_with("m=") => Err(mandatory_extension()),
-        None => Err(Failure::malformed("an attribute is missing or not in its place")),
+        None => Err(Failure::malformed("missing or misplaced attribute")),
     }
 }
 
-/// Checks extensions (RFC 5802 §5.1): unknown ones are ignored, mandatory ones are an error.
+/// Validates extension attributes (RFC 5802 §5.1), ignoring optional ones and rejecting mandatory ones.
 fn extensions<'a>(fields: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
     for field in fields {
         match field.as_bytes() {
             [b'm', b'=', ..] => return Err(mandatory_extension()),
             [letter, b'=', _, ..] if letter.is_ascii_alphabetic() => {}
-            _ => return Err(Failure::malformed("an extension is not of the form x=value")),
+            _ => return Err(Failure::malformed("extension must have the form x=value")),
         }
     }
     Ok(())
 }
 
 fn mandatory_extension() -> Failure {
-    Failure::malformed("a mandatory extension is not supported")
+    Failure::malformed("unsupported mandatory extension")
 }
 
 fn check_nonce(nonce: &str) -> Result<&str, Failure> {
     if nonce.is_empty() || nonce.len() > GS2_NONCE_MAX_BYTES {
-        return Err(Failure::malformed("the nonce is empty or too long"));
+        return Err(Failure::malformed("nonce is empty or too long"));
     }
     if nonce.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(Failure::malformed("the nonce has a character that is not allowed"));
+        return Err(Failure::malformed("invalid character in nonce"));
     }
     Ok(nonce)
 }
 
-/// Parses a `saslname` (RFC 5802 §5.1): `=2C` is a comma, `=3D` an equals sign, any other equals sign an error.
+/// Parses a `saslname` (RFC 5802 §5.1), decoding `=2C` to `,` and `=3D` to `=`. Any other use of `=` is an error.
 fn parse_name(text: &str) -> Result<Cow<'_, str>, Failure> {
-    const BAD: &str = "a name is empty, contains NUL, or an equals sign that is not =2C or =3D";
+    const BAD: &str = "name is empty, contains NUL or uses an escape other than =2C or =3D";
     if text.is_empty() || text.contains('\0') {
         return Err(Failure::malformed(BAD));
     }

@@ -1,7 +1,9 @@
-//! SCRAM (RFC 5802; RFC 7677 for SHA-256): the client proves that it has the password, and the server stores only keys.
+//! SCRAM (RFC 5802, and RFC 7677 for SHA-256). The client proves that it knows the password, while the server stores
+//! only derived keys.
 //!
-//! A server parses [`ClientFirst`], looks up the account's [`Keys`], sends [`ClientFirst::challenge`] and checks the
-//! response with [`Exchange::finish`]. That costs two HMACs and one hash, whatever the iteration count is.
+//! The server parses a [`ClientFirst`], looks up the account's [`Keys`], sends the [`ClientFirst::challenge`] and
+//! verifies the response with [`Exchange::finish`]. This costs two HMACs and one hash, regardless of the iteration
+//! count.
 
 mod client;
 mod hash;

@@ -1,4 +1,4 @@
-//! SCRAM server.
+//! The server side of SCRAM.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,27 +7,27 @@ use super::message::{Final, First, Gs2Flag};
 use super::{Hash, Keys, Output};
 use crate::sasl::{Channel, ChannelBinding, Failure, FailureCondition};
 
-/// Channel binding of the connection, and the mechanisms offered on it.
+/// The connection state needed to validate a client's channel binding flag.
 #[derive(Debug, Clone, Copy)]
 pub struct ChannelContext<'a> {
-    /// Whether the client uses a `-PLUS` mechanism.
+    /// Whether the client selected a `-PLUS` mechanism.
     pub plus: bool,
     /// Whether any `-PLUS` mechanism was offered on this connection.
     pub plus_offered: bool,
-    /// Channel binding data of the connection.
+    /// The connection's channel binding data.
     pub channel: Channel<'a>,
 }
 
 /// A parsed client-first-message.
 #[derive(Debug)]
 pub struct ClientFirst {
-    /// Name of the user.
+    /// Authentication identity, with `saslname` escapes decoded.
     pub username: String,
     /// Authorization identity, if the client requests one.
     pub authzid: Option<String>,
     nonce: String,
     first_bare: String,
-    /// Required content of the `c` attribute in the client-final-message: the GS2 header and the channel binding data.
+    /// Expected value of the client-final-message's `c` attribute: the GS2 header followed by the channel binding data.
     binding: Vec<u8>,
 }
 
@@ -35,11 +35,10 @@ impl ClientFirst {
     /// Parses the client's first message.
     ///
     /// # Errors
-    /// `malformed-request` if the message violates the grammar. `not-authorized` if its channel binding flag shows that
-    /// an
-    /// attacker has changed the offered mechanisms.
+    /// Returns `malformed-request` if the message violates the grammar, or `not-authorized` if its channel binding flag
+    /// reveals a downgrade attack.
     pub fn parse(message: &[u8], terms: ChannelContext<'_>) -> Result<Self, Failure> {
-        let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("the message is not UTF-8"))?;
+        let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
         let first = First::parse(message)?;
         let data = terms.data(first.flag)?;
         let (header, bare) = message.split_at(first.header_bytes);
@@ -52,11 +51,12 @@ impl ClientFirst {
         })
     }
 
-    /// Creates the server-first-message for an account's keys, and the state to check the response.
+    /// Builds the server-first-message from an account's keys, and returns it with the state needed to verify the
+    /// response.
     ///
-    /// `nonce` is the server's part: printable, without a comma, never used before. `attributes` are extensions, each
-    /// with a
-    /// comma before it, for example from [`downgrade::attributes`](crate::sasl::downgrade::attributes).
+    /// `nonce` is the server's part of the nonce, which must be fresh, printable and free of commas. `attributes` holds
+    /// extension attributes, each with a leading comma, such as those from
+    /// [`downgrade::attributes`](crate::sasl::downgrade::attributes).
     #[must_use]
     pub fn challenge(self, hash: Hash, keys: &Keys<'_>, nonce: &str, attributes: &str) -> (String, Exchange) {
         let Self {
@@ -81,29 +81,29 @@ impl ClientFirst {
 }
 
 impl<'a> ChannelContext<'a> {
-    /// Channel binding data that the client must include, according to its flag.
+    /// Validates the client's `flag` and returns the channel binding data that the client must send.
     fn data(self, flag: Gs2Flag<'_>) -> Result<&'a [u8], Failure> {
         match flag {
             Gs2Flag::Bound(_) if !self.plus => Err(Failure::malformed(
-                "this mechanism has no channel binding; its -PLUS form does",
+                "channel binding requires the -PLUS variant of this mechanism",
             )),
             Gs2Flag::Bound(name) => ChannelBinding::ALL
                 .into_iter()
                 .find(|binding| binding.as_str() == name)
                 .and_then(|binding| self.channel.data(binding))
-                .ok_or_else(|| Failure::malformed("this connection does not support this type of channel binding")),
-            _ if self.plus => Err(Failure::malformed("a -PLUS mechanism needs channel binding")),
-            // RFC 5802 §6: it was offered, so an attacker must have removed it.
+                .ok_or_else(|| Failure::malformed("channel binding type not supported on this connection")),
+            _ if self.plus => Err(Failure::malformed("-PLUS mechanisms require channel binding")),
+            // RFC 5802 §6: we did offer channel binding, so an attacker must have stripped the offer.
             Gs2Flag::NotOffered if self.plus_offered => Err(Failure::new(
                 FailureCondition::NotAuthorized,
-                "channel binding was offered, and the client did not see it",
+                "channel binding was offered, but the client did not see the offer",
             )),
             Gs2Flag::NotOffered | Gs2Flag::Unsupported => Ok(b""),
         }
     }
 }
 
-/// State between the challenge and the client's response.
+/// Server state while awaiting the client's response to a challenge.
 pub struct Exchange {
     hash: Hash,
     /// `client-first-message-bare "," server-first-message ","`, the beginning of `AuthMessage`.
@@ -115,26 +115,30 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Expects the proof of another password from now on. Its keys must have the salt of the challenge.
+    /// Replaces the keys so that the proof is verified against a different password. The new keys must use the salt
+    /// sent in the challenge.
     pub fn replace_keys(&mut self, keys: &Keys<'_>) {
         (self.stored_key, self.server_key) = (keys.stored_key.to_vec(), keys.server_key.to_vec());
     }
 
-    /// Checks the client-final-message. Returns the server-final-message if the client has proved the password.
+    /// Verifies the client-final-message and returns the server-final-message.
     ///
     /// # Errors
-    /// `malformed-request` if the message violates the grammar, otherwise `not-authorized`.
+    /// Returns `malformed-request` if the message violates the grammar, or `not-authorized` if the proof, nonce or
+    /// channel binding is wrong.
     pub fn finish(&self, message: &[u8]) -> Result<String, Failure> {
-        let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("the message is not UTF-8"))?;
+        let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
         let last = Final::parse(message)?;
         let binding = STANDARD
             .decode(last.binding)
-            .map_err(|_| Failure::malformed("the channel binding is not base64"))?;
+            .map_err(|_| Failure::malformed("channel binding is not valid base64"))?;
+
         let auth_message: [&[u8]; 2] = [self.messages.as_bytes(), last.without_proof.as_bytes()];
         let is_valid_proof = self.is_valid_proof(last.proof, &auth_message);
         if !is_valid_proof || last.nonce != self.nonce || binding != self.binding {
             return Err(Failure::not_authorized());
         }
+
         let signature = self.hash.hmac(&self.server_key, &auth_message);
         Ok(format!("v={}", STANDARD.encode(&*signature)))
     }
@@ -153,7 +157,7 @@ impl Exchange {
 }
 
 impl std::fmt::Debug for Exchange {
-    /// Hides the keys, which must not be logged.
+    /// Omits the keys to keep them out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Exchange")
             .field("hash", &self.hash)

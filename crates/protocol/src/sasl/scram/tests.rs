@@ -15,7 +15,7 @@ const CHANNEL: Channel<'_> = Channel {
 };
 const SALT: &[u8] = b"sixteen bytes...";
 
-/// Parameters of a login.
+/// A SCRAM exchange to run against the server.
 #[derive(Clone)]
 struct Login {
     hash: Hash,
@@ -23,7 +23,7 @@ struct Login {
     plus_offered: bool,
     channel: Channel<'static>,
     first: String,
-    /// Changes the correct client-final-message.
+    /// Modifies the valid client-final-message before the server sees it.
     tamper: fn(String) -> String,
 }
 
@@ -73,11 +73,11 @@ impl Login {
         let (challenge, exchange) = first.challenge(self.hash, &keys, "xyz", ",h=AAAA");
         let (last, expected) = self.client().answer(&challenge, "pencil").unwrap();
         let server_final = exchange.finish((self.tamper)(last).as_bytes()).map_err(condition)?;
-        assert_eq!(server_final, expected, "the server's proof is correct");
+        assert_eq!(server_final, expected, "incorrect server signature");
         Ok(())
     }
 
-    /// Client for this first message.
+    /// Creates a client with the same GS2 header as `self.first`.
     fn client(&self) -> Client {
         let (header, _) = self.first.split_once("n=").unwrap();
         let client = Client::new(self.hash, "user", "abc");
@@ -100,7 +100,7 @@ fn check(login: &Login, expected: Result<(), FailureCondition>) {
 const MALFORMED: Result<(), FailureCondition> = Err(FailureCondition::MalformedRequest);
 const NOT_AUTHORIZED: Result<(), FailureCondition> = Err(FailureCondition::NotAuthorized);
 
-/// Checks a conversation from a specification, message by message.
+/// Checks the client and the server against a published test vector.
 fn check_vector(hash: Hash, salt: &str, nonce: &str, messages: [&str; 4]) {
     let [first, challenge, last, server_final] = messages;
     let salt = STANDARD.decode(salt).unwrap();
@@ -160,7 +160,7 @@ fn conversation_matches_the_example_of_rfc_7677() {
     );
 }
 
-/// XEP-0474's example with channel binding, the attributes `h` and `t` (XEP-0515) and an extension of the client.
+/// Covers channel binding, the `h` (XEP-0474) and `t` (XEP-0515) attributes, and a client extension.
 #[test]
 fn conversation_matches_the_examples_of_xep_0474_and_xep_0515() {
     const NONCE: &str = "12C4CD5C-E38E-4A98-8F6D-15C38F51CCC6";
@@ -244,7 +244,7 @@ fn correct_password_works_with_all_hashes_and_bindings() {
             Ok(()),
         );
     }
-    // A client without channel binding may use the plain variant although the -PLUS variant is offered.
+    // A client that does not support channel binding may use the non-PLUS variant even when -PLUS is offered.
     check(
         &Login {
             plus_offered: true,
@@ -318,7 +318,7 @@ fn channel_data_of_another_connection_is_refused() {
     assert_eq!(exchange.finish(last.as_bytes()), Err(Failure::not_authorized()));
 }
 
-/// Signs a changed message with the correct password, so that only the change can be the reason for a refusal.
+/// Appends a valid proof to a modified message, so that a rejection can only be due to the modification.
 fn signed(without_proof: &str) -> String {
     let derived = DerivedKeys::from_password(Hash::Sha256, "pencil", SALT, 1);
     let salt = STANDARD.encode(SALT);
@@ -337,7 +337,7 @@ fn signed_message_must_have_the_right_nonce_and_binding() {
     check(&Login::tampered(|_| signed("c=biws,r=abc")), NOT_AUTHORIZED);
     check(&Login::tampered(|_| signed("c=biws,r=xyz")), NOT_AUTHORIZED);
     check(&Login::tampered(|_| signed("c=biws,r=abcxyzxyz")), NOT_AUTHORIZED);
-    // "y,," and "n,a=x," in base64: not the header of the first message.
+    // Base64 for "y,," and "n,a=x,", neither of which matches the first message's GS2 header.
     check(&Login::tampered(|_| signed("c=eSws,r=abcxyz")), NOT_AUTHORIZED);
     check(&Login::tampered(|_| signed("c=bixhPXgs,r=abcxyz")), NOT_AUTHORIZED);
     check(&Login::tampered(|_| signed("c=,r=abcxyz")), NOT_AUTHORIZED);
@@ -443,7 +443,7 @@ fn debug_output_hides_keys_and_proofs() {
     );
 }
 
-/// Almost well-formed messages, and some random bytes.
+/// Generates nearly well-formed messages, and occasionally arbitrary bytes.
 fn any_message() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         Just("n,,".to_owned()),
@@ -465,11 +465,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 
     #[test]
-    fn random_messages_never_log_in(first in any_message(), last in any_message(), plus in any::<bool>()) {
-        let terms = ChannelContext { plus, plus_offered: true, channel: CHANNEL };
-        let parsed = ClientFirst::parse(&first, terms).or_else(|_| {
+    fn random_messages_never_authenticate(first in any_message(), last in any_message(), plus in any::<bool>()) {
+        let context = ChannelContext { plus, plus_offered: true, channel: CHANNEL };
+        let parsed = ClientFirst::parse(&first, context).or_else(|_| {
             let valid: &[u8] = if plus { b"p=tls-exporter,,n=user,r=abc" } else { b"n,,n=user,r=abc" };
-            ClientFirst::parse(valid, terms)
+            ClientFirst::parse(valid, context)
         });
         let derived = DerivedKeys::from_password(Hash::Sha256, "pencil", SALT, 1);
         let keys =
@@ -479,7 +479,7 @@ proptest! {
     }
 
     #[test]
-    fn no_message_makes_a_mechanism_panic(message in any_message()) {
+    fn mechanisms_never_panic(message in any_message()) {
         let _ = crate::sasl::plain::Message::parse(&message);
         let _ = crate::sasl::external::parse(&message);
         let _ = crate::sasl::anonymous::check(&message);

@@ -1,24 +1,24 @@
-//! Fields of data forms.
+//! Data form fields.
 
 use super::{children, kind, leaf, name, text_of, texts_of};
 use crate::{Element, ns};
 
-/// Field of a form.
+/// A `<field/>` in a data form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Field {
-    /// Name; only `fixed` text has none.
+    /// The field's name. Only `fixed` fields may omit it.
     pub var: Option<String>,
-    /// Type of the field; may be absent in submitted forms.
+    /// The field's type, which submitted forms may omit.
     pub kind: Option<FieldKind>,
-    /// Label for a person.
+    /// Human-readable label.
     pub label: Option<String>,
-    /// Longer description for a person.
+    /// Longer help text.
     pub description: Option<String>,
     /// Whether a value is required.
     pub is_required: bool,
-    /// Submitted, suggested or fixed values.
+    /// Submitted, default or fixed values.
     pub values: Vec<String>,
-    /// Options to choose from: label and value.
+    /// The available choices, as `(label, value)` pairs.
     pub options: Vec<(Option<String>, String)>,
 }
 
@@ -62,7 +62,7 @@ impl Field {
         }
     }
 
-    /// Creates a fixed text between other fields.
+    /// Creates a `fixed` field, which displays static text between other fields.
     #[must_use]
     pub fn fixed(text: &str) -> Self {
         Self {
@@ -120,12 +120,14 @@ impl Field {
         self
     }
 
-    /// Adds the values of a list to its options, unless they are among them. Clients show and accept only options
-    /// (XEP-0004 §3.3).
+    /// Ensures that every value of a list field is also one of its options, because clients only display and accept
+    /// listed options (XEP-0004 §3.3).
     #[must_use]
     pub fn with_values_as_options(mut self) -> Self {
-        let is_list = matches!(self.kind, Some(FieldKind::ListSingle | FieldKind::ListMulti));
-        for value in self.values.iter().filter(|_| is_list) {
+        if !matches!(self.kind, Some(FieldKind::ListSingle | FieldKind::ListMulti)) {
+        return self;
+        }
+        for value in &self.values {
             if self.options.iter().all(|(_, option)| option != value) {
                 self.options.push((None, value.clone()));
             }

@@ -1,7 +1,7 @@
-//! Configuration of a node (XEP-0060 §16.4.4, XEP-0248 §7).
+//! PubSub node configuration (XEP-0060 §16.4.4, XEP-0248 §7).
 
 named! {
-    /// Kind of a node.
+    /// The type of a PubSub node.
     NodeKind {
         /// Contains items.
         Leaf "leaf",
@@ -11,59 +11,59 @@ named! {
 }
 
 named! {
-    /// Rule for subscribing and reading (XEP-0060 §4.5).
+    /// Who may subscribe and retrieve items (XEP-0060 §4.5).
     AccessModel {
-        /// Everybody.
+        /// Any entity.
         Open "open",
-        /// Entities that see the owner's presence.
+        /// Entities subscribed to the owner's presence.
         Presence "presence",
-        /// Contacts in certain roster groups.
+        /// Contacts in the allowed roster groups.
         Roster "roster",
         /// Subscribers that an owner has approved.
         Authorize "authorize",
-        /// Members.
+        /// Members only.
         Whitelist "whitelist",
     }
 }
 
 named! {
-    /// Rule for publishing, besides affiliations.
+    /// Who may publish items.
     PublishModel {
-        /// Nobody else.
+        /// Only entities whose affiliation allows publishing.
         Publishers "publishers",
-        /// Subscribers.
+        /// Subscribers as well as publishers.
         Subscribers "subscribers",
-        /// Everybody.
+        /// Any entity.
         Open "open",
     }
 }
 
 named! {
-    /// Occasions at which the last item is sent again.
+    /// When the last published item is sent to a subscriber.
     LastItem {
-        /// None.
+        /// Never sent automatically.
         Never "never",
-        /// A new subscription.
+        /// On subscribing.
         OnSubscription "on_sub",
-        /// A new subscription, and a subscriber that comes online.
+        /// On subscribing, and whenever the subscriber comes online.
         OnSubscriptionAndPresence "on_sub_and_presence",
     }
 }
 
 named! {
-    /// Effect of a new item on a full node.
+    /// What happens when an item is published to a full PubSub node.
     NodeFull {
         /// The oldest item is removed, and subscribers are notified.
         RetractOldest "retract-oldest",
-        /// The oldest item is removed without notice.
+        /// The oldest item is removed silently.
         DiscardOldest "discard-oldest",
-        /// The new item is refused.
+        /// The new item is rejected.
         Reject "reject",
     }
 }
 
 named! {
-    /// Type of the messages that carry notifications.
+    /// The message type used for notifications.
     NotificationType {
         /// Not stored for offline users.
         Headline "headline",
@@ -73,36 +73,36 @@ named! {
 }
 
 named! {
-    /// Address of the publisher in each item.
+    /// Whether items reveal their publisher.
     ItemReply {
-        /// Left out.
+        /// The publisher's JID is omitted.
         None "none",
-        /// Included.
+        /// The publisher's JID is included.
         Publisher "publisher",
     }
 }
 
 named! {
-    /// Rule for adding nodes to a collection.
+    /// Who may add children to a collection.
     ChildrenPolicy {
-        /// Everybody may add their own nodes.
+        /// Any entity may add PubSub nodes that it owns.
         All "all",
-        /// Only owners of the collection.
+        /// Only the collection's owners.
         Owners "owners",
     }
 }
 
-/// A number, or the maximum that the server allows.
+/// A numeric limit that can defer to the server's maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
-    /// `max`.
+    /// The highest value the server allows (`max` on the wire).
     Max,
-    /// At least 1.
+    /// An explicit value of at least 1.
     Count(u32),
 }
 
 impl Limit {
-    /// The number, if the server allows `most`.
+    /// Returns the effective limit, capped at the server's maximum.
     #[must_use]
     pub fn within(self, most: u32) -> u32 {
         match self {
@@ -112,67 +112,67 @@ impl Limit {
     }
 }
 
-/// Configuration of a node.
+/// The configuration of a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeConfig {
-    /// Kind of the node.
+    /// Whether this is a leaf or a collection.
     pub kind: NodeKind,
-    /// Title for people.
+    /// Human-readable title.
     pub title: String,
-    /// Description for people.
+    /// Human-readable description.
     pub description: String,
-    /// Type of the payloads, usually their namespace.
+    /// Payload type, usually given as a namespace.
     pub payload_type: String,
     /// Language of the items.
     pub language: String,
-    /// Addresses for questions.
+    /// JIDs to contact with questions.
     pub contacts: Vec<String>,
-    /// Name of the collection that contains the node; empty: none.
+    /// Name of the parent collection, or empty if there is none.
     pub collection: String,
-    /// Rule for adding nodes, if this is a collection.
+    /// Who may add children. Collections only.
     pub children_policy: ChildrenPolicy,
-    /// Number of nodes, if this is a collection.
+    /// Maximum number of children. Collections only.
     pub children_max: Limit,
-    /// Rule for subscribing and reading.
+    /// Who may subscribe and retrieve items.
     pub access: AccessModel,
-    /// Groups for [`AccessModel::Roster`].
+    /// The groups allowed under [`AccessModel::Roster`].
     pub roster_groups: Vec<String>,
-    /// Rule for publishing.
+    /// Who may publish items.
     pub publish: PublishModel,
-    /// Whether subscriptions are possible.
+    /// Whether subscription requests are accepted.
     pub allows_subscriptions: bool,
-    /// Whether items are stored. Otherwise only the last one is.
+    /// Whether items are persisted. If not, only the last item is kept.
     pub persists_items: bool,
-    /// Number of stored items.
+    /// Maximum number of items to store.
     pub max_items: Limit,
-    /// Seconds after which an item is deleted; `Max`: never.
+    /// Item lifetime in seconds. With `Max`, items never expire.
     pub item_expire: Limit,
-    /// Effect of a new item on a full node.
+    /// What happens on publishing once `max_items` is reached.
     pub node_full: NodeFull,
-    /// Address of the publisher in each item.
+    /// Whether items reveal their publisher.
     pub item_reply: ItemReply,
     /// Whether subscribers are notified at all.
     pub notifies: bool,
     /// Whether notifications contain the payload.
     pub delivers_payloads: bool,
-    /// Whether subscribers are notified of a new configuration.
+    /// Whether subscribers are notified of configuration changes.
     pub notifies_config: bool,
     /// Whether subscribers are notified of the node's deletion.
     pub notifies_delete: bool,
-    /// Whether subscribers are notified of removed items.
+    /// Whether subscribers are notified of retracted items.
     pub notifies_retract: bool,
-    /// Whether owners are notified of subscriptions.
+    /// Whether owners are notified of subscription changes.
     pub notifies_subscriptions: bool,
-    /// Type of the messages.
+    /// The message type used for notifications.
     pub notification_type: NotificationType,
-    /// Occasions at which the last item is sent again.
+    /// When the last published item is sent to a subscriber.
     pub last_item: LastItem,
 }
 
 impl NodeConfig {
-    /// Configuration of a node at an account, if nothing else is said (XEP-0163 §5).
+    /// Returns the default configuration for a PEP node (XEP-0163 §5).
     ///
-    /// Stored configurations contain only what differs from it. So a change here changes existing nodes.
+    /// Configurations are stored as a diff against these defaults, so changing them also affects existing PEP nodes.
     #[must_use]
     pub fn of_account() -> Self {
         Self {
@@ -205,7 +205,8 @@ impl NodeConfig {
         }
     }
 
-    /// Like [`NodeConfig::of_account`], for a node of a service.
+    /// Returns the default configuration on a PubSub service. The caveat on [`NodeConfig::of_account`] also applies
+    /// here.
     #[must_use]
     pub fn of_service() -> Self {
         Self {

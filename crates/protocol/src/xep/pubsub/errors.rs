@@ -1,19 +1,18 @@
-//! Errors of XEP-0060 §10, each with its condition and its element in `pubsub#errors`.
+//! PubSub errors (XEP-0060 §10). Each pairs a stanza error condition with a `pubsub#errors` element.
 
 use crate::{Condition, Element, ErrorType, StanzaError, ns};
 
 macro_rules! problems {
     ($($(#[$about:meta])* $variant:ident => $condition:ident $kind:ident $text:literal,)+) => {
-        /// Reason why a request about nodes is refused.
+        /// The reason a PubSub request was rejected.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Problem { $($(#[$about])* $variant,)+ }
 
         impl Problem {
-            /// All problems.
             #[cfg(test)]
             const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            fn row(self) -> (Condition, ErrorType, &'static str) {
+            fn parts(self) -> (Condition, ErrorType, &'static str) {
                 match self { $(Self::$variant => (Condition::$condition, ErrorType::$kind, $text),)+ }
             }
         }
@@ -23,29 +22,29 @@ macro_rules! problems {
 problems! {
     /// Only members may subscribe and read.
     ClosedNode => NotAllowed Cancel "closed-node",
-    /// The address is not that of the sender.
+    /// The subscriber JID is invalid or does not match the sender.
     InvalidJid => BadRequest Modify "invalid-jid",
-    /// The node cannot be in this collection (XEP-0248 §7.2.3).
+    /// The PubSub node cannot be added to this collection (XEP-0248 §7.2.3).
     ImpossibleCollection => NotAllowed Cancel "invalid-options",
-    /// An option is unknown or has no valid value.
+    /// An option is unknown or has an invalid value.
     InvalidOptions => BadRequest Modify "invalid-options",
-    /// An item has not exactly one payload.
+    /// An item does not have exactly one payload.
     InvalidPayload => BadRequest Modify "invalid-payload",
-    /// The node takes no items.
+    /// The PubSub node does not accept items.
     ItemForbidden => BadRequest Modify "item-forbidden",
-    /// There is no item, or it has no id.
+    /// The item or its ID is missing.
     ItemRequired => BadRequest Modify "item-required",
-    /// The address of the subscriber is missing.
+    /// The subscriber JID is missing.
     JidRequired => BadRequest Modify "jid-required",
-    /// One request has more items than the node can store.
+    /// The request contains more items than the PubSub node can store.
     MaxItemsExceeded => NotAllowed Cancel "max-items-exceeded",
-    /// The collection contains the maximum number of nodes.
+    /// The collection has reached its limit on children.
     MaxNodesExceeded => NotAllowed Cancel "max-nodes-exceeded",
-    /// The node is full and keeps its old items.
+    /// The PubSub node is full and is configured to reject new items.
     NodeFull => Conflict Cancel "node-full",
-    /// The name of the node is missing.
+    /// The `node` attribute is missing.
     NodeRequired => BadRequest Modify "nodeid-required",
-    /// The sender is not in one of the roster groups.
+    /// The sender is not in an allowed roster group.
     NotInRosterGroup => NotAuthorized Auth "not-in-roster-group",
     /// Only subscribers may read.
     NotSubscribed => NotAuthorized Auth "not-subscribed",
@@ -55,26 +54,26 @@ problems! {
     PayloadRequired => BadRequest Modify "payload-required",
     /// The payload is too large.
     PayloadTooBig => NotAcceptable Modify "payload-too-big",
-    /// The subscription waits for approval already.
+    /// A subscription is already awaiting approval.
     PendingSubscription => NotAuthorized Auth "pending-subscription",
-    /// The node has another configuration than the publisher expects.
+    /// The configuration does not match the publish options.
     PreconditionNotMet => Conflict Cancel "precondition-not-met",
-    /// The sender does not see the owner's presence.
+    /// The sender is not subscribed to the owner's presence.
     PresenceSubscriptionRequired => NotAuthorized Auth "presence-subscription-required",
-    /// The node has the maximum number of subscriptions.
+    /// The PubSub node has reached its subscription limit.
     TooManySubscriptions => PolicyViolation Wait "too-many-subscriptions",
 }
 
 impl From<Problem> for StanzaError {
     fn from(problem: Problem) -> Self {
-        let (condition, kind, text) = problem.row();
+        let (condition, kind, text) = problem.parts();
         Self::new(condition)
             .of_type(kind)
             .with_application(Element::new(text, ns::PUBSUB_ERRORS))
     }
 }
 
-/// Error for a request that the node does not support. `feature` is the last part of its name in service discovery.
+/// Builds the error for an unsupported feature. `feature` is the disco feature's suffix, such as `collections`.
 #[must_use]
 pub fn unsupported(feature: &str) -> StanzaError {
     let detail = Element::new("unsupported", ns::PUBSUB_ERRORS).attr("feature", feature);
@@ -100,7 +99,7 @@ mod tests {
              <unsupported xmlns='http://jabber.org/protocol/pubsub#errors' feature='collections'/></error>"
         );
         for problem in Problem::ALL {
-            let (_, _, text) = problem.row();
+            let (_, _, text) = problem.parts();
             assert!(xml((*problem).into()).contains(&format!("<{text} ")), "{problem:?}");
         }
     }

@@ -1,42 +1,42 @@
-//! Notifications (XEP-0060 §7.1.2, XEP-0248 §5).
+//! PubSub event notifications (XEP-0060 §7.1.2, XEP-0248 §5).
 
 use super::SubscriptionState;
 use crate::{Element, Jid, Stanza, ns, xep::data_forms::Form};
 
-/// An item in a notification or in an answer.
+/// An item in a notification or a retrieval response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishedItem {
-    /// Id, unique in the node.
+    /// Item ID, unique within the PubSub node.
     pub id: String,
-    /// Address of the publisher, if the node shows it.
+    /// The publisher's JID, if the PubSub node is configured to reveal it.
     pub publisher: Option<String>,
-    /// Payload, if it is delivered.
+    /// The payload, if it is to be delivered.
     pub payload: Option<Element>,
 }
 
-/// Content of a notification.
+/// The event that a notification reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// An item was published. `None`: the node has no items, and only says that something has happened.
+    /// An item was published. `None` is a bare notification from a PubSub node that carries no items.
     Published(Option<PublishedItem>),
-    /// The item with this id was removed.
+    /// The item with this ID was retracted.
     Retracted(String),
     /// All items were removed.
     Purged,
-    /// The node was deleted; it may have a successor with this URI.
+    /// The PubSub node was deleted, with an optional redirect URI.
     Deleted(Option<String>),
-    /// The node has a new configuration, which the form describes.
+    /// The configuration changed. The form, if present, holds the new values.
     Configured(Option<Form>),
-    /// The state of a subscription has changed.
+    /// A subscription changed state.
     Subscription(Jid, SubscriptionState),
-    /// A node was added to this collection.
+    /// The named child was added to this collection.
     Associated(String),
-    /// A node was removed from this collection.
+    /// The named child was removed from this collection.
     Dissociated(String),
 }
 
 impl PublishedItem {
-    /// Converts the item to XML, in the namespace of its parent.
+    /// Builds the `<item/>` element. `ns` must be the parent element's namespace.
     #[must_use]
     pub fn to_element(&self, ns: &str) -> Element {
         Element::new("item", ns)
@@ -47,7 +47,7 @@ impl PublishedItem {
 }
 
 impl Event {
-    /// Converts the event of a node to XML.
+    /// Builds the `<event/>` element for the given PubSub node.
     #[must_use]
     pub fn to_element(&self, node: &str) -> Element {
         let about = |name: &str| Element::new(name, ns::PUBSUB_EVENT).attr("node", node);
@@ -71,7 +71,7 @@ impl Event {
         Element::new("event", ns::PUBSUB_EVENT).child(content)
     }
 
-    /// Name of the node that a notification is about; `None` for other stanzas.
+    /// Returns the PubSub node that a notification refers to, or `None` if `stanza` is not a notification.
     #[must_use]
     pub fn node_of(stanza: &Stanza) -> Option<String> {
         let event = stanza.find("event", ns::PUBSUB_EVENT)?.to_element();
@@ -91,7 +91,7 @@ mod tests {
             publisher: Some("hamlet@denmark.lit".to_owned()),
             payload: Some(Element::new("entry", "http://www.w3.org/2005/Atom")),
         };
-        let hamlet: Jid = "hamlet@denmark.lit".parse().expect("a valid address");
+        let hamlet: Jid = "hamlet@denmark.lit".parse().expect("valid JID");
         for (event, expected) in [
             (
                 Event::Published(Some(item)),

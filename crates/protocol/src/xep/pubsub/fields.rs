@@ -1,4 +1,4 @@
-//! Fields of a node's configuration in forms: one row for each.
+//! A table-driven mapping between PubSub node configuration and data form fields.
 
 use super::{
     AccessModel, ChildrenPolicy, ItemReply, LastItem, Limit, NodeConfig, NodeFull, NodeKind, NotificationType,
@@ -11,44 +11,46 @@ use crate::{
 
 /// Maximum size of one value, in bytes.
 const VALUE_BYTES_MAX: usize = 1023;
-/// Maximum number of values of one field.
+/// Maximum number of values per field.
 const VALUES_MAX: usize = 100;
 
-/// Field with the nodes of a collection. It belongs to several nodes, so it is not part of [`NodeConfig`].
+/// The field that lists a collection's children. It affects several PubSub nodes, so it is not part of [`NodeConfig`].
 pub const CHILDREN: &str = "pubsub#children";
-/// Field with the collection of a node. It is stored apart from the configuration.
+/// The field that names the parent collection, which is stored separately from the configuration.
 const COLLECTION: &str = "pubsub#collection";
 const LANGUAGE: &str = "pubsub#language";
-/// Languages that the form suggests, because the field is a list. Any other one is accepted, too.
+/// Options for the language field, which needs some because it is a list. Other languages are also accepted.
 const SUGGESTED_LANGUAGES: [&str; 12] = ["ar", "de", "en", "es", "fr", "hi", "it", "ja", "pl", "pt", "ru", "zh"];
 
-/// Name of a field whose value is not valid, or which is unknown.
+/// An error that names an unknown or invalid field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadField(pub String);
 
-/// Effect of an unknown field.
+/// How to handle unknown form fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unknown {
-    /// It is left out (XEP-0004 §3.2), unless it asks for protection.
+    /// Ignore them (XEP-0004 §3.2), unless they request a restriction that we would not enforce.
     Ignored,
-    /// The form is refused (XEP-0060 §7.1.5).
+    /// Reject the form (XEP-0060 §7.1.5).
     Refused,
 }
 
-/// A value of the configuration, as texts.
+/// A configuration value that converts to and from form field values.
 trait Value {
     fn get(&self) -> Vec<String>;
 
-    /// Sets the value; `None` if the texts are not valid. Without a text the old value stays, except for free texts.
-    fn set(&mut self, texts: &[String]) -> Option<()>;
+    /// Updates the value, or returns `None` if the input is invalid. Empty input clears free-text values and leaves
+    /// other types unchanged.
+    fn set(&mut self, values: &[String]) -> Option<()>;
 
-    /// All possible texts, if there is a choice.
+    /// Returns the allowed values of an enumerated type.
     fn options(&self) -> &'static [&'static str] {
         &[]
     }
 }
 
-/// A field of the form. Its type is the registered one (XEP-0060 §16.4.4, XEP-0248): libraries check that.
+/// Describes one form field. `kind` must be the registered field type (XEP-0060 §16.4.4, XEP-0248), because client
+/// libraries validate it.
 struct FormField {
     var: &'static str,
     label: &'static str,
@@ -73,7 +75,7 @@ const fn row(
 static FIELDS: &[FormField] = &[
     row(
         "pubsub#node_type",
-        "Kind of the node",
+        "Node type",
         FieldKind::ListSingle,
         |config| &mut config.kind,
     ),
@@ -83,21 +85,21 @@ static FIELDS: &[FormField] = &[
     row("pubsub#description", "Description", FieldKind::TextSingle, |config| {
         &mut config.description
     }),
-    row("pubsub#type", "Type of the payloads", FieldKind::TextSingle, |config| {
+    row("pubsub#type", "Payload type", FieldKind::TextSingle, |config| {
         &mut config.payload_type
     }),
-    row(LANGUAGE, "Language of the items", FieldKind::ListSingle, |config| {
+    row(LANGUAGE, "Item language", FieldKind::ListSingle, |config| {
         &mut config.language
     }),
     row(
         "pubsub#contact",
-        "Addresses for questions",
+        "Contact JIDs",
         FieldKind::JidMulti,
         |config| &mut config.contacts,
     ),
     row(
         COLLECTION,
-        "Collection that contains the node",
+        "Parent collection",
         FieldKind::TextMulti,
         |config| &mut config.collection,
     ),
@@ -109,7 +111,7 @@ static FIELDS: &[FormField] = &[
     ),
     row(
         "pubsub#children_max",
-        "Number of nodes in the collection, or max",
+        "Maximum number of child nodes, or max",
         FieldKind::TextSingle,
         |config| &mut config.children_max,
     ),
@@ -121,7 +123,7 @@ static FIELDS: &[FormField] = &[
     ),
     row(
         "pubsub#roster_groups_allowed",
-        "Groups of contacts that may subscribe and read",
+        "Roster groups that may subscribe and read",
         FieldKind::ListMulti,
         |config| &mut config.roster_groups,
     ),
@@ -142,25 +144,25 @@ static FIELDS: &[FormField] = &[
     }),
     row(
         "pubsub#max_items",
-        "Number of stored items, or max",
+        "Maximum number of stored items, or max",
         FieldKind::TextSingle,
         |config| &mut config.max_items,
     ),
     row(
         "pubsub#item_expire",
-        "Seconds until an item is deleted, or max",
+        "Item lifetime in seconds, or max",
         FieldKind::TextSingle,
         |config| &mut config.item_expire,
     ),
     row(
         "pubsub#publish_node_full",
-        "Effect of a new item if the node is full",
+        "Behavior when publishing to a full node",
         FieldKind::ListSingle,
         |config| &mut config.node_full,
     ),
     row(
         "pubsub#itemreply",
-        "Address shown with each item",
+        "JID shown with each item",
         FieldKind::ListSingle,
         |config| &mut config.item_reply,
     ),
@@ -178,7 +180,7 @@ static FIELDS: &[FormField] = &[
     ),
     row(
         "pubsub#notify_config",
-        "Notify subscribers of a new configuration",
+        "Notify subscribers when the configuration changes",
         FieldKind::Boolean,
         |config| &mut config.notifies_config,
     ),
@@ -190,32 +192,32 @@ static FIELDS: &[FormField] = &[
     ),
     row(
         "pubsub#notify_retract",
-        "Notify subscribers of removed items",
+        "Notify subscribers when items are removed",
         FieldKind::Boolean,
         |config| &mut config.notifies_retract,
     ),
     row(
         "pubsub#notify_sub",
-        "Notify owners of new and ended subscriptions",
+        "Notify owners when users subscribe or unsubscribe",
         FieldKind::Boolean,
         |config| &mut config.notifies_subscriptions,
     ),
     row(
         "pubsub#notification_type",
-        "Type of the notifications",
+        "Notification message type",
         FieldKind::ListSingle,
         |config| &mut config.notification_type,
     ),
     row(
         "pubsub#send_last_published_item",
-        "When to send the last item again",
+        "When to send the last published item",
         FieldKind::ListSingle,
         |config| &mut config.last_item,
     ),
 ];
 
 impl NodeConfig {
-    /// The configuration as a form.
+    /// Renders the configuration as a data form.
     #[must_use]
     pub fn to_form(&self, kind: FormKind) -> Form {
         let mut config = self.clone();
@@ -225,10 +227,10 @@ impl NodeConfig {
         form
     }
 
-    /// Takes over the values of a form. Other values stay.
+    /// Applies the fields in `form`, leaving all other values unchanged.
     ///
     /// # Errors
-    /// If a value is not valid. The values before it are changed already.
+    /// Fails on the first invalid field. The update is not atomic: earlier fields remain applied.
     pub fn apply(&mut self, form: &Form, unknown: Unknown) -> Result<(), BadField> {
         for field in &form.fields {
             let Some(var) = field.var.as_deref().filter(|var| *var != "FORM_TYPE") else {
@@ -245,17 +247,17 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// Whether the node has these values (XEP-0060 §7.1.5).
+    /// Returns whether the configuration satisfies the given publish options (XEP-0060 §7.1.5).
     ///
     /// # Errors
-    /// If a field is unknown, or its value is not valid.
+    /// Fails if a field is unknown or has an invalid value.
     pub fn meets(&self, conditions: &Form) -> Result<bool, BadField> {
         let mut wanted = self.clone();
         wanted.apply(conditions, Unknown::Refused)?;
         Ok(wanted == *self)
     }
 
-    /// The configuration as it is stored: the values that differ from `base`, without the collection.
+    /// Serializes the values that differ from `base` for storage, excluding the parent collection.
     #[must_use]
     pub fn to_stored(&self, base: &Self) -> String {
         let (mut config, mut base) = (self.clone(), base.clone());
@@ -274,7 +276,8 @@ impl NodeConfig {
         form.to_element().to_xml()
     }
 
-    /// Reads a stored configuration. `None` if it is damaged: a default could show private items to others.
+    /// Applies a stored configuration on top of `base`. Returns `None` if it is corrupt, since falling back to the
+    /// defaults could expose private items.
     #[must_use]
     pub fn of_stored(xml: &str, base: Self) -> Option<Self> {
         let form = Form::parse(&tree::parse(xml.as_bytes(), "").ok()?)?;
@@ -298,7 +301,7 @@ impl FormField {
                 _ => value.options(),
             };
             field.options = options.iter().map(|&option| (None, option.to_owned())).collect();
-            // The names of groups other than the chosen ones are not known here.
+            // The roster is not available here, so only the currently selected groups can be offered.
             field = field.with_values_as_options();
         }
         field
@@ -310,8 +313,8 @@ impl Value for bool {
         vec![if *self { "1" } else { "0" }.to_owned()]
     }
 
-    fn set(&mut self, texts: &[String]) -> Option<()> {
-        *self = match first(texts) {
+    fn set(&mut self, values: &[String]) -> Option<()> {
+        *self = match first(values) {
             "" => *self,
             "1" | "true" => true,
             "0" | "false" => false,
@@ -326,8 +329,8 @@ impl Value for String {
         vec![self.clone()]
     }
 
-    fn set(&mut self, texts: &[String]) -> Option<()> {
-        let text = first(texts);
+    fn set(&mut self, values: &[String]) -> Option<()> {
+        let text = first(values);
         (text.len() <= VALUE_BYTES_MAX).then(|| text.clone_into(self))
     }
 }
@@ -351,9 +354,11 @@ impl Value for Limit {
         }]
     }
 
-    /// COMPAT(Openfire clients): −1 is the maximum. A number beyond all limits is the maximum, too.
-    fn set(&mut self, texts: &[String]) -> Option<()> {
-        *self = match first(texts).trim() {
+    /// Numbers too large for a `u32` are treated as `max`.
+    ///
+    /// COMPAT(Openfire clients): they send `-1` to mean `max`.
+    fn set(&mut self, values: &[String]) -> Option<()> {
+        *self = match first(values).trim() {
             "" => *self,
             "max" | "-1" => Self::Max,
             number => {
@@ -372,8 +377,8 @@ macro_rules! choices {
                 vec![self.as_str().to_owned()]
             }
 
-            fn set(&mut self, texts: &[String]) -> Option<()> {
-                let text = first(texts);
+            fn set(&mut self, values: &[String]) -> Option<()> {
+                let text = first(values);
                 if !text.is_empty() {
                     *self = Self::parse(text)?;
                 }
@@ -398,19 +403,19 @@ choices!(
     PublishModel,
 );
 
-/// Whether a field says who may read or publish, however its name is spelled.
+/// Returns whether `var` names the access or publish model, ignoring case, punctuation and any prefix.
 fn is_model(var: &str) -> bool {
     let letters: String = var.chars().filter(char::is_ascii_alphabetic).collect();
     let letters = letters.to_ascii_lowercase();
     letters.ends_with("accessmodel") || letters.ends_with("publishmodel")
 }
 
-/// Whether a field has exactly one value, which the first field with its name has, too.
+/// Returns whether `field` has a single non-empty value that agrees with the first field of the same name.
 fn has_one_value(field: &Field, of_first: &[String]) -> bool {
     matches!(&field.values[..], [value] if !value.is_empty()) && field.values == of_first
 }
 
-/// Whether an unknown field asks for protection that this server does not give.
+/// Returns whether an unknown field requests a restriction that we do not enforce, which makes it unsafe to ignore.
 fn asks_for_protection(var: &str, texts: &[String]) -> bool {
     let protects = is_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
     protects && !matches!(first(texts), "" | "0" | "false")

@@ -1,22 +1,22 @@
-//! Nodes of accounts whose protocol says who reads them and how much they hold. A client that publishes without options
-//! gets such a node as its protocol demands.
+//! Well-known PEP nodes whose protocols dictate their access model and item limit. They are configured correctly even
+//! if a client publishes without publish options.
 
 use super::{AccessModel, LastItem, Limit, NodeConfig};
 use crate::ns;
 
-/// A name, or the beginning of several names.
+/// A pattern that matches PEP node names.
 enum Name {
     Exact(&'static str),
     Prefix(&'static str),
 }
 
-/// Differences of a known node from others.
+/// How a well-known PEP node differs from the defaults.
 struct Known {
     name: Name,
     access: AccessModel,
-    /// Whether it holds many items rather than one.
+    /// Whether the PEP node holds multiple items rather than just the latest.
     has_many: bool,
-    /// Whether nobody else may ever read it, whatever a client asks for.
+    /// Whether only the owner may ever read it, regardless of the configuration a client requests.
     is_private: bool,
 }
 
@@ -39,17 +39,17 @@ const fn private(name: &'static str, has_many: bool) -> Known {
 }
 
 const KNOWN: &[Known] = &[
-    // OMEMO (XEP-0384): everybody must be able to encrypt to the account.
+    // OMEMO (XEP-0384): anyone must be able to fetch the keys to encrypt to the account.
     public(Name::Prefix("eu.siacs.conversations.axolotl."), false),
     public(Name::Exact("urn:xmpp:omemo:2:devices"), false),
     public(Name::Exact("urn:xmpp:omemo:2:bundles"), true),
     // OpenPGP (XEP-0373).
     public(Name::Prefix("urn:xmpp:openpgp:0:public-keys"), false),
     private("urn:xmpp:openpgp:0:secret-key", false),
-    // Bookmarks (XEP-0402, XEP-0048), which may contain passwords of rooms.
+    // Bookmarks (XEP-0402, XEP-0048), which may contain room passwords.
     private(ns::BOOKMARKS, true),
     private(ns::OLD_BOOKMARKS, false),
-    // Read messages (XEP-0490).
+    // Read state (XEP-0490).
     private(ns::DISPLAYED, true),
 ];
 
@@ -60,7 +60,7 @@ fn find(name: &str) -> Option<&'static Known> {
     })
 }
 
-/// Configuration of a new node with this name at an account.
+/// Returns the initial configuration for the PEP node `name`.
 #[must_use]
 pub fn config(name: &str) -> NodeConfig {
     let default = NodeConfig::of_account();
@@ -70,7 +70,7 @@ pub fn config(name: &str) -> NodeConfig {
         ..default
     };
     match known.has_many {
-        // The last of many items says nothing about the others.
+        // Sending only the last item is useless when clients need all of them.
         true => NodeConfig {
             max_items: Limit::Max,
             last_item: LastItem::Never,
@@ -80,7 +80,7 @@ pub fn config(name: &str) -> NodeConfig {
     }
 }
 
-/// Whether only the account itself may read this node of it.
+/// Returns whether the PEP node `name` must only ever be readable by its owner.
 #[must_use]
 pub fn is_private(name: &str) -> bool {
     find(name).is_some_and(|known| known.is_private)

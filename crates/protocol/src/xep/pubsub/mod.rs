@@ -1,15 +1,11 @@
-//! XEP-0060: Publish-Subscribe, with the collections of XEP-0248.
+//! XEP-0060: Publish-Subscribe, including collections (XEP-0248). Throughout this module, "node" means a PubSub node.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | requests | `request` |
-//! | configuration of a node; its fields in forms | `config`; `fields` |
-//! | nodes whose protocol says who reads them | `known_nodes` |
-//! | options of a subscription | `options` |
-//! | notifications | `event` |
-//! | errors | `errors` |
+//! - `request`, `event` and `errors` define requests, notifications and errors.
+//! - `config` defines node configuration, and `fields` maps it to data forms.
+//! - `known_nodes` covers well-known nodes whose access model is dictated by their protocol.
+//! - `options` defines subscription options.
 
-/// Creates an enum whose values have a text in the protocol.
+/// Defines an enum whose variants map to and from protocol strings.
 macro_rules! named {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident $text:literal,)+ }) => {
         $(#[$doc])*
@@ -17,16 +13,16 @@ macro_rules! named {
         pub enum $name { $($(#[$about])* $variant,)+ }
 
         impl $name {
-            /// Texts of all values.
+            /// The protocol strings of all variants.
             pub const TEXTS: &'static [&'static str] = &[$($text,)+];
 
-            /// Text of the value.
+            /// Returns the variant's protocol string.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)+ }
             }
 
-            /// Parses a text; `None` if it is unknown.
+            /// Parses a protocol string. Returns `None` if it is unknown.
             #[must_use]
             pub fn parse(text: &str) -> Option<Self> {
                 match text {
@@ -57,19 +53,19 @@ pub use options::{SubscriptionKind, SubscriptionOptions};
 pub use request::{NewItem, NodeRequest};
 
 named! {
-    /// Affiliation with a node (XEP-0060 §4.1).
+    /// An entity's affiliation with a PubSub node (XEP-0060 §4.1).
     Affiliation {
-        /// May do everything.
+        /// Has full control.
         Owner "owner",
         /// May publish, subscribe and read.
         Publisher "publisher",
         /// May only publish.
         PublishOnly "publish-only",
-        /// May subscribe and read, whatever the access model.
+        /// May subscribe and read, regardless of the access model.
         Member "member",
-        /// May do what the node's models allow.
+        /// Has only the rights granted by the access and publish models.
         None "none",
-        /// May do nothing.
+        /// Is banned.
         Outcast "outcast",
     }
 }
@@ -79,23 +75,23 @@ named! {
     SubscriptionState {
         /// There is no subscription.
         None "none",
-        /// An owner has to approve the subscription.
+        /// The subscription is awaiting an owner's approval.
         Pending "pending",
-        /// The subscriber gets notifications.
+        /// The subscriber receives notifications.
         Subscribed "subscribed",
     }
 }
 
 /// Form types (XEP-0060 §16.4).
 pub mod form_types {
-    /// Configuration of a node.
+    /// PubSub node configuration.
     pub const NODE_CONFIG: &str = "http://jabber.org/protocol/pubsub#node_config";
-    /// Conditions for publishing.
+    /// Preconditions for publishing.
     pub const PUBLISH_OPTIONS: &str = "http://jabber.org/protocol/pubsub#publish-options";
-    /// Options of a subscription.
+    /// Subscription options.
     pub const SUBSCRIBE_OPTIONS: &str = "http://jabber.org/protocol/pubsub#subscribe_options";
-    /// Approval of a subscription.
+    /// Subscription approval.
     pub const SUBSCRIBE_AUTHORIZATION: &str = "http://jabber.org/protocol/pubsub#subscribe_authorization";
-    /// Description of a node in service discovery.
+    /// PubSub node metadata in service discovery.
     pub const META_DATA: &str = "http://jabber.org/protocol/pubsub#meta-data";
 }

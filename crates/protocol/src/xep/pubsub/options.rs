@@ -1,30 +1,30 @@
-//! Options of a subscription (XEP-0060 §16.4.2, XEP-0248 §6.1).
+//! PubSub subscription options (XEP-0060 §16.4.2, XEP-0248 §6.1).
 
 use super::{Problem, form_types};
 use crate::xep::data_forms::{Field, FieldKind, Form, FormKind};
 
 named! {
-    /// Events of a collection that its subscriber is notified of.
+    /// Which events a subscriber to a collection receives.
     SubscriptionKind {
-        /// Items in its nodes.
+        /// Items published to the collection's children.
         Items "items",
-        /// Added and removed nodes.
+        /// Children being added or removed.
         Nodes "nodes",
-        /// Both.
+        /// Both kinds of event.
         All "all",
     }
 }
 
-/// Options of a subscription. Those of a collection are ignored for other nodes.
+/// Per-subscription options. `kind` and `is_deep` apply only to collections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubscriptionOptions {
     /// Whether notifications are sent.
     pub delivers: bool,
-    /// Events of a collection.
+    /// Which collection events to deliver.
     pub kind: SubscriptionKind,
-    /// Whether nodes in collections inside the collection count, too.
+    /// Whether the subscription extends to nested collections.
     pub is_deep: bool,
-    /// Whether an owner has made the subscription without a request of the subscriber (§8.8.2). No form has this option.
+    /// Whether an owner created the subscription without the subscriber requesting it (§8.8.2). Not exposed in forms.
     pub is_unrequested: bool,
 }
 
@@ -44,7 +44,7 @@ const KIND: &str = "pubsub#subscription_type";
 const DEPTH: &str = "pubsub#subscription_depth";
 
 impl SubscriptionOptions {
-    /// The options as a form.
+    /// Renders the options as a data form.
     #[must_use]
     pub fn to_form(self, kind: FormKind) -> Form {
         let flag = |is_set| if is_set { "1" } else { "0" };
@@ -58,14 +58,14 @@ impl SubscriptionOptions {
                     .label("Send notifications")
                     .value(flag(self.delivers)),
             )
-            .field(list(KIND, "Events of a collection", SubscriptionKind::TEXTS).value(self.kind.as_str()))
-            .field(list(DEPTH, "Depth of a collection", &["1", "all"]).value(self.depth()))
+            .field(list(KIND, "Collection event types", SubscriptionKind::TEXTS).value(self.kind.as_str()))
+            .field(list(DEPTH, "Collection depth", &["1", "all"]).value(self.depth()))
     }
 
-    /// Takes over the values of a form. Other values stay.
+    /// Applies the fields in `form`, leaving all other options unchanged.
     ///
     /// # Errors
-    /// If a value is not valid, or the form asks for something that this server does not do, such as digests.
+    /// Fails if a value is invalid or enables an unsupported feature, such as digests.
     pub fn apply(&mut self, form: &Form) -> Result<(), Problem> {
         for field in &form.fields {
             let value = field.values.first().map_or("", String::as_str);
@@ -93,7 +93,7 @@ impl SubscriptionOptions {
         if self.is_deep { "all" } else { "1" }
     }
 
-    /// The options as they are stored.
+    /// Serializes the options for storage as space-separated words.
     #[must_use]
     pub fn to_stored(self) -> String {
         let delivers = if self.delivers { "deliver" } else { "silent" };
@@ -101,7 +101,7 @@ impl SubscriptionOptions {
         format!("{delivers} {} {}{origin}", self.kind.as_str(), self.depth())
     }
 
-    /// Reads stored options. Anything unknown has its default.
+    /// Parses stored options, using the default for any missing or unrecognized value.
     #[must_use]
     pub fn of_stored(text: &str) -> Self {
         let mut words = text.split(' ');

@@ -1,4 +1,4 @@
-//! Requests about nodes: the payloads of IQs (XEP-0060 §5 to §8).
+//! Parsing of PubSub IQ requests (XEP-0060 §5 to §8).
 
 use std::collections::HashSet;
 
@@ -11,89 +11,89 @@ use crate::{
     },
 };
 
-/// Request about nodes.
+/// A parsed PubSub request. Section numbers refer to XEP-0060.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the fields are those of the XEP")]
+#[allow(missing_docs, reason = "fields are defined in the XEP")]
 pub enum NodeRequest {
-    /// §6.5: items. Without ids all of them, or the last `max_items`, or a page.
+    /// Retrieves items (§6.5). If `ids` is empty, selects all items, the last `max_items`, or a page.
     Items {
         node: String,
         ids: Vec<String>,
         max_items: Option<u32>,
         page: Option<PageRequest>,
     },
-    /// §5.6: the sender's subscriptions.
+    /// Lists the sender's subscriptions (§5.6).
     OwnSubscriptions { node: Option<String> },
-    /// §5.7: the sender's affiliations.
+    /// Lists the sender's affiliations (§5.7).
     OwnAffiliations { node: Option<String> },
-    /// §6.3.2: options of a subscription.
+    /// Retrieves a subscription's options (§6.3.2).
     GetOptions { node: String, jid: Jid },
-    /// §6.3.7: new options of a subscription.
+    /// Updates a subscription's options (§6.3.7).
     SetOptions { node: String, jid: Jid, form: Form },
-    /// §6.4: options of a new subscription.
+    /// Retrieves the default subscription options (§6.4).
     DefaultOptions,
-    /// §6.1: subscription.
+    /// Subscribes `jid` to `node` (§6.1).
     Subscribe {
         node: String,
         jid: Jid,
         options: Option<Form>,
     },
-    /// §6.2: end of a subscription.
+    /// Unsubscribes `jid` from `node` (§6.2).
     Unsubscribe { node: String, jid: Jid },
-    /// §7.1: new items. `options`: the configuration that the node must have.
+    /// Publishes items (§7.1). `options` holds preconditions on the configuration.
     Publish {
         node: String,
         items: Vec<NewItem>,
         options: Option<Form>,
     },
-    /// §7.2: removal of items.
+    /// Retracts items (§7.2).
     Retract {
         node: String,
         ids: Vec<String>,
         notifies: bool,
     },
-    /// §8.1: new node. Without a name the server chooses one.
+    /// Creates a PubSub node (§8.1). If `node` is `None`, the server generates a name.
     Create { node: Option<String>, config: Option<Form> },
-    /// §8.2.1: configuration of a node.
+    /// Retrieves the configuration (§8.2.1).
     GetConfig { node: String },
-    /// §8.2.4: new configuration of a node; `None`: the form was cancelled.
+    /// Updates the configuration (§8.2.4). `form` is `None` if the owner canceled.
     SetConfig { node: String, form: Option<Form> },
-    /// §8.3: configuration of a new node.
+    /// Retrieves the default configuration (§8.3).
     DefaultConfig { kind: NodeKind },
-    /// §8.4: deletion of a node. `successor`: URI of the node that replaces it.
+    /// Deletes a PubSub node (§8.4). `successor` is the URI of its replacement.
     Delete { node: String, successor: Option<String> },
-    /// §8.5: removal of all items.
+    /// Removes all items (§8.5).
     Purge { node: String },
-    /// §8.8.1: subscriptions of a node.
+    /// Lists the subscriptions to `node` (§8.8.1).
     GetSubscriptions { node: String },
-    /// §8.8.2: changes of subscriptions.
+    /// Modifies subscriptions (§8.8.2).
     SetSubscriptions {
         node: String,
         changes: Vec<(Jid, SubscriptionState)>,
     },
-    /// §8.9.1: affiliations of a node.
+    /// Lists the affiliations with `node` (§8.9.1).
     GetAffiliations { node: String },
-    /// §8.9.2: changes of affiliations.
+    /// Modifies affiliations (§8.9.2).
     SetAffiliations {
         node: String,
         changes: Vec<(Jid, Affiliation)>,
     },
 }
 
-/// Item to publish.
+/// An item in a publish request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewItem {
-    /// Id; without one the server chooses it.
+    /// The item ID, or `None` to let the server generate one.
     pub id: Option<String>,
-    /// Payload.
+    /// The item's child element, if any.
     pub payload: Option<Element>,
 }
 
 impl NodeRequest {
-    /// Parses the payload of an IQ: `<pubsub/>` in the namespace of everybody, or in that of owners.
+    /// Parses a `<pubsub/>` IQ payload in either the `pubsub` or the `pubsub#owner` namespace.
     ///
     /// # Errors
-    /// The error that the XEP names for what is missing or wrong.
+    /// Returns the error that the XEP specifies for the missing or invalid part.
     pub fn parse(payload: &Element, is_set: bool) -> Result<Self, StanzaError> {
         let part = payload.elements().find(|part| part.ns == payload.ns);
         let part = part.ok_or(Condition::BadRequest)?;
@@ -105,7 +105,8 @@ impl NodeRequest {
         }
     }
 
-    /// Name of the node that the request is about; `None` if it is about all nodes, or a new one without a name.
+    /// Returns the PubSub node that the request targets, or `None` if the request is service-wide or leaves the name to
+    /// the server.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match self {
@@ -244,9 +245,11 @@ fn jid(part: &Element, missing: Problem) -> Result<Jid, Problem> {
     jid.parse().map_err(|_| Problem::InvalidJid)
 }
 
-/// The form of this type in the part of the payload with this name; `None` if the part is missing or empty.
+/// Parses the form inside the payload's `name` child and checks it against `form_type`. Returns `None` if that child is
+/// missing or empty.
 ///
-/// A form may ask for protection. So one that cannot be read, or stands elsewhere, is an error (§7.1.5).
+/// A malformed or misplaced form is an error rather than being ignored, because it may have been meant to restrict
+/// access (§7.1.5).
 fn form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, StanzaError> {
     let is_form = |element: &Element| matches!(element.name.as_str(), "x" | "field");
     let has_form = |element: &Element| is_form(element) || element.elements().any(is_form);
@@ -264,13 +267,14 @@ fn form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, 
             return Err(bad_form(name));
         }
     }
+
     let form = match contents[..] {
         [] => return Ok(None),
         [form] => Form::parse(form).ok_or_else(|| bad_form(name))?,
         _ => return Err(bad_form(name)),
     };
     match form.form_type() {
-        // XEP-0004 allows forms without a `FORM_TYPE`, and some clients leave it out.
+        // Only reject a mismatch: XEP-0004 makes `FORM_TYPE` optional, and some clients omit it.
         Some(found) if found != form_type => Err(Problem::InvalidOptions.into()),
         _ => Ok(Some(form)),
     }
@@ -278,7 +282,7 @@ fn form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, 
 
 fn bad_form(name: &str) -> StanzaError {
     let mut error = StanzaError::from(Problem::InvalidOptions);
-    error.text = Some(format!("put the options into one form of the type submit, inside <{name}/>").into());
+    error.text = Some(format!("options must be a single form of type submit inside <{name}/>").into());
     error
 }
 
@@ -286,7 +290,7 @@ fn items(part: &Element) -> impl Iterator<Item = &Element> {
     part.elements().filter(move |item| item.is("item", &part.ns))
 }
 
-/// Ids of the items in an element.
+/// Collects the IDs of the `<item/>` children. Fails if one has no ID, or if there are none and `is_required` is set.
 fn ids(part: &Element, is_required: bool) -> Result<Vec<String>, Problem> {
     let ids = items(part).map(|item| item.get("id").filter(|id| !id.is_empty()).map(str::to_owned));
     let ids: Option<Vec<String>> = ids.collect();
@@ -309,7 +313,7 @@ fn new_items(part: &Element) -> Result<Vec<NewItem>, Problem> {
     items(part).map(new_item).collect()
 }
 
-/// Changes of subscriptions or affiliations. Entries without a new value stay as they are (§8.8.2, §8.9.2).
+/// Parses subscription or affiliation changes, skipping entries that specify no new value (§8.8.2, §8.9.2).
 fn changes<T>(part: &Element, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<(Jid, T)>, StanzaError> {
     let mut changes = Vec::new();
     let mut known = HashSet::new();

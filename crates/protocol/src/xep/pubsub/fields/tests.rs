@@ -29,7 +29,7 @@ fn every_field_has_its_own_value() {
         let changed = FIELDS
             .iter()
             .filter(|field| (field.value)(&mut config).get() != (field.value)(&mut base).get());
-        assert_eq!(changed.count(), 1, "{} changes another field", field.var);
+        assert_eq!(changed.count(), 1, "setting {} should change exactly one field", field.var);
     }
 }
 
