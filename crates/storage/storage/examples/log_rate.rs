@@ -1,4 +1,4 @@
-//! Measures how many messages per second the log writes, and the CPU time of this process for each.
+//! Measures the message log's write throughput and this process's CPU time per message.
 //!
 //! `cargo run --release -p storage --example log_rate -- [<database URL>] [<rows>] [<in flight>]`
 //!
@@ -14,14 +14,14 @@ use tokio::sync::{Semaphore, mpsc};
 const ACCOUNTS: i64 = 400;
 const STANZA_BYTES: usize = 450;
 
-/// Time at which the recipient acknowledges a message.
+/// Point at which the simulated recipient acks a message.
 #[derive(Clone, Copy)]
 enum Acknowledged {
     /// Never: the row stays in the log.
     Never,
-    /// After the row was written.
+    /// After the row is committed.
     Afterwards,
-    /// At once, as by a recipient who is online.
+    /// Right after the append, as an online recipient would.
     AtOnce,
 }
 
@@ -38,7 +38,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let accounts = accounts(&storage).await?;
     println!("{rows} rows of {STANZA_BYTES} bytes to {ACCOUNTS} accounts, {in_flight} in flight");
     for (name, when) in [
-        ("append, acknowledge at once", Acknowledged::AtOnce),
+        ("append, acknowledge immediately", Acknowledged::AtOnce),
         ("append, acknowledge when written", Acknowledged::Afterwards),
         ("append", Acknowledged::Never),
     ] {
@@ -83,6 +83,7 @@ async fn run(
             }
         }
     });
+
     for (_, account) in (0..rows).zip(accounts.iter().cycle()) {
         let permit = Arc::clone(&permits)
             .acquire_owned()
@@ -102,13 +103,14 @@ async fn run(
             storage.log().acknowledge(key.0, [key.1]);
         }
     }
+
     storage.log().flush().await?;
     drop(sender);
     let _ = acknowledging.await;
     storage.log().flush().await
 }
 
-/// User and system CPU time of this process so far.
+/// Returns the user and system CPU time that this process has consumed.
 fn cpu_time() -> std::io::Result<Duration> {
     // Linux reports these times in hundredths of a second.
     const TICK: Duration = Duration::from_millis(10);

@@ -10,7 +10,7 @@ use crate::{AccountId, Accounts, Changed, Device, HostId, Lock, StorageError};
 /// Number of device revocations kept per account; several times the number of devices it can have.
 const REVOCATIONS_MAX: i64 = 256;
 
-/// The state of an account at a login. A later revocation exceeds one of these versions.
+/// An account's version counters at login time. Any later revocation has a higher version than one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoginVersions {
     /// See [`Login::credentials_version`](crate::Login::credentials_version).
@@ -19,21 +19,21 @@ pub struct LoginVersions {
     pub revocations: i64,
 }
 
-/// What an account's sessions are validated against.
+/// The account state against which established sessions are revalidated.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AccountAccess {
-    /// The prepared localpart of the account's JID.
+    /// Normalized localpart of the account's JID.
     pub localpart: String,
-    /// Whether a lock is in force.
+    /// Whether the account is currently locked.
     pub is_locked: bool,
-    /// Whether its authentication backend has removed or disabled the user.
+    /// Whether the authentication backend has removed or disabled the user.
     pub has_left: bool,
     /// See [`Login::credentials_version`](crate::Login::credentials_version).
     pub credentials_version: i64,
     revocations: Vec<DeviceRevocation>,
 }
 
-/// With neither a client nor a resource, it applies to every device.
+/// A forced device logout. Applies to every device if both `client` and `resource` are empty.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct DeviceRevocation {
     version: i64,
@@ -42,7 +42,7 @@ struct DeviceRevocation {
 }
 
 impl AccountAccess {
-    /// A copy with only the newest device logouts, small enough to send to other nodes.
+    /// Returns a copy with only the newest device revocations, small enough to send to peers.
     #[must_use]
     pub fn abridged(&self) -> Self {
         const NEWEST: usize = 8;
@@ -53,8 +53,8 @@ impl AccountAccess {
         copy
     }
 
-    /// Whether a device was logged out (XEP-0494) after a login with this
-    /// [`revocations_version`](crate::Login::revocations_version). `client` is empty for a client without an ID.
+    /// Returns whether the device was logged out (XEP-0494) after a login with the given
+    /// [`revocations_version`](crate::Login::revocations_version). `client` is empty if the client has no ID.
     #[must_use]
     pub fn is_device_revoked(&self, client: &str, resource: &str, revocations_version: i64) -> bool {
         self.revocations.iter().any(|revoked| {
@@ -66,10 +66,10 @@ impl AccountAccess {
 }
 
 impl Accounts {
-    /// Reads the access state of these accounts, bypassing the login cache. Deleted accounts are absent from the result.
+    /// Reads the access state of `accounts`, bypassing the login cache. Deleted accounts are omitted.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if the database query fails.
     #[crate::boxed]
     pub async fn access(&self, accounts: &[AccountId]) -> Result<HashMap<AccountId, AccountAccess>, StorageError> {
         const READ: &str = concat!(
@@ -107,7 +107,7 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Records that a device is logged out; `None` for every device. The caller has locked the account.
+    /// Records the logout of `device`, or of every device if `None`. The caller must hold the account's row lock.
     pub(crate) async fn record_revocation(
         &mut self,
         account: AccountId,

@@ -1,4 +1,4 @@
-//! Origins of accounts: how each one came to be.
+//! Records how each account was created.
 
 use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
@@ -8,33 +8,32 @@ use serde::{Deserialize, Serialize};
 use crate::db::{InsertRows, Row, Value, args, insert_rows};
 use crate::{AccountId, Accounts, NewAccount, StorageError};
 
-/// The way in which an account was created.
+/// The method by which an account was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OriginKind {
-    /// An administrator created it.
+    /// Created by an administrator.
     Administrator,
-    /// It was imported.
+    /// Imported from another server.
     Import,
-    /// A source of accounts has it, such as an LDAP directory.
+    /// Provisioned from an authentication backend, such as an LDAP directory.
     Directory,
-    /// Its user had an invitation of an administrator.
+    /// Registered with an administrator's invitation.
     Invitation,
-    /// Its user had an invitation of another user.
+    /// Registered with another user's invitation.
     UserInvitation,
-    /// Its user registered it without an invitation.
+    /// Registered without an invitation.
     OpenRegistration,
 }
 
-/// The origin of an account.
+/// An account's provenance, recorded at creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountOrigin {
-    /// The way in which it was created.
+    /// The creation method.
     pub source: OriginKind,
-    /// Person or program that made its invitation. The address of a deleted account is replaced by a note.
+    /// The user or API client that issued the invitation. A deleted account's JID is replaced with a placeholder.
     pub invited_by: Option<String>,
-    /// End of the limits for young accounts. It may be past. `None` if an administrator
-    /// answers for the account.
+    /// When the new-account limits expire, possibly in the past. `None` if an administrator vouches for the account.
     pub young_until: Option<Timestamp>,
 }
 
@@ -45,7 +44,7 @@ pub(crate) const INSERT: InsertRows = insert_rows!(
 );
 
 impl Accounts {
-    /// Reads the origin of an account. `None` for accounts that an earlier version has created.
+    /// Reads an account's origin. Returns `None` for accounts that predate origin tracking.
     #[crate::boxed]
     pub async fn origin(&self, account: AccountId) -> Result<Option<AccountOrigin>, StorageError> {
         const ORIGIN: &str = "SELECT source, invited_by, young_until FROM account_origins WHERE account_id = ?";
@@ -53,7 +52,7 @@ impl Accounts {
         row.map_or(Ok(None), |row| AccountOrigin::read(&row, 0))
     }
 
-    /// Ends the limits for young accounts: from now on, an administrator answers for this one.
+    /// Lifts the new-account limits because an administrator vouches for the account.
     #[crate::boxed]
     pub async fn end_young_limits(&self, account: AccountId) -> Result<(), StorageError> {
         const END: &str = "UPDATE account_origins SET young_until = NULL WHERE account_id = ?";
@@ -64,7 +63,7 @@ impl Accounts {
 }
 
 impl NewAccount<'_> {
-    /// Parameters of [`INSERT`].
+    /// Returns the bind parameters for [`INSERT`].
     pub(crate) fn origin_values(&self, id: AccountId) -> [Value<'_>; 4] {
         [
             id.into(),
@@ -76,7 +75,7 @@ impl NewAccount<'_> {
 }
 
 impl AccountOrigin {
-    /// Reads the three columns from `first` on. They are NULL for an account without a record.
+    /// Decodes the three origin columns starting at `first`. They are NULL if no origin was recorded.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Option<Self>, StorageError> {
         let word = row.maybe_text(first)?;
         let mut sources = OriginKind::ALL.into_iter();
@@ -101,7 +100,7 @@ impl OriginKind {
         Self::OpenRegistration,
     ];
 
-    /// Its name in the database, the log and the REST API.
+    /// Returns the name used in the database, logs and the REST API.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -120,7 +119,7 @@ impl Translatable for OriginKind {
         match self {
             Self::Administrator => text!("created by an administrator"),
             Self::Import => text!("imported from another server"),
-            Self::Directory => text!("taken from a source of accounts"),
+            Self::Directory => text!("provisioned by an authentication backend"),
             Self::Invitation => text!("invited by an administrator"),
             Self::UserInvitation => text!("invited by a user"),
             Self::OpenRegistration => text!("registered without an invitation"),

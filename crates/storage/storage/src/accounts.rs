@@ -1,4 +1,4 @@
-//! Accounts: name, host, lock and times of use.
+//! Account records: lookup, locking, deletion and last activity.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,19 +15,20 @@ use crate::{
     pubsub, rooms,
 };
 
-/// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
-/// inherits no data.
+/// Primary key of an account.
+///
+/// IDs are never reused, so an account that takes a deleted account's name inherits none of its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AccountId(i64);
 
 impl AccountId {
-    /// Creates an id from its number.
+    /// Wraps a raw database ID.
     #[must_use]
     pub const fn new(id: i64) -> Self {
         Self(id)
     }
 
-    /// The number.
+    /// Returns the raw database ID.
     #[must_use]
     pub const fn get(self) -> i64 {
         self.0
@@ -37,15 +38,15 @@ impl AccountId {
 /// An account, without its credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
-    /// The id.
+    /// Primary key, never reused.
     pub id: AccountId,
-    /// The host.
+    /// The virtual host that the account belongs to.
     pub host: HostId,
-    /// The prepared localpart of its JID.
+    /// Normalized localpart of the account's JID.
     pub localpart: String,
     /// Creation time.
     pub created_at: Timestamp,
-    /// The lock that blocks logins, if any. It may have expired.
+    /// The lock that blocks logins, if any. May have expired.
     pub lock: Option<Lock>,
     /// Time of the last login.
     pub last_login: Option<Timestamp>,
@@ -53,40 +54,40 @@ pub struct Account {
     pub last_logout: Option<Timestamp>,
     /// XEP-0012: the status text of the last unavailable presence.
     pub last_status: Option<String>,
-    /// Number of password changes. A login is valid until the next one.
+    /// Incremented on every password change, which invalidates earlier logins.
     pub credentials_version: i64,
-    /// Its tie to a source of accounts. While the host has that source, the keys that are stored here do not count.
+    /// Link to an authentication backend. Locally stored keys are ignored while the host uses that backend.
     pub link: SourceLink,
-    /// Whether keys of a password are stored here.
+    /// Whether SCRAM keys are stored locally.
     pub has_keys: bool,
 }
 
 impl Account {
-    /// Returns `true` if the account is locked at the time `now`.
+    /// Returns `true` if the account is locked at `now`.
     #[must_use]
     pub fn is_locked(&self, now: Timestamp) -> bool {
         self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
     }
 }
 
-/// A lock of an account.
+/// An account lock, which blocks logins.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Lock {
     /// A note for administrators.
     pub reason: Option<String>,
-    /// Expiry time; `None` for a lock without end.
+    /// Expiry time, or `None` for an indefinite lock.
     pub until: Option<Timestamp>,
 }
 
 impl Lock {
-    /// Returns `true` if the lock has not expired at the time `now`.
+    /// Returns `true` if the lock has not expired by `now`.
     #[must_use]
     pub fn is_in_force(&self, now: Timestamp) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 }
 
-/// The accounts of all hosts.
+/// Storage handle for the accounts on all hosts.
 #[derive(Clone)]
 pub struct Accounts {
     pub(crate) db: Db,
@@ -115,14 +116,14 @@ impl Accounts {
         row.as_ref().map(Account::read).transpose()
     }
 
-    /// Finds an account by id.
+    /// Finds an account by ID.
     #[crate::boxed]
     pub async fn get(&self, account: AccountId) -> Result<Option<Account>, StorageError> {
         let row = self.db.row(select!("", "WHERE id = ?"), args![account]).await?;
         row.as_ref().map(Account::read).transpose()
     }
 
-    /// Number of accounts of a host. Reads them all: see [`Accounts::recent_count`].
+    /// Counts the accounts on a host with a full scan. [`Accounts::recent_count`] is cheaper.
     #[crate::boxed]
     pub async fn count(&self, host: HostId) -> Result<u64, StorageError> {
         let row = self
@@ -130,10 +131,10 @@ impl Accounts {
             .row("SELECT COUNT(*) FROM accounts WHERE host_id = ?", args![host.get()])
             .await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
-        u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
+        u64::try_from(count).map_err(|_| StorageError::corrupt("negative row count"))
     }
 
-    /// Locks an account; `None` unlocks it. Returns `false` if the account does not exist.
+    /// Locks an account, or unlocks it if `lock` is `None`. Returns `false` if the account does not exist.
     #[crate::boxed]
     pub async fn set_lock(&self, account: AccountId, lock: Option<&Lock>) -> Result<bool, StorageError> {
         const SET: &str = "UPDATE accounts SET locked = ?, lock_reason = ?, locked_until = ? WHERE id = ?";
@@ -160,11 +161,12 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
-    /// Deletes an account and all its data, and reserves its name.
-    /// Returns `false` if it does not exist. The audit log keeps the actions on
-    /// the account itself, but the address is removed from the details of other entries. That happens first: if the
-    /// database fails in between, a second attempt still finds the account and completes the deletion. The rosters of
-    /// others are not changed: see [`Roster::end_contact`](crate::Roster::end_contact).
+    /// Deletes an account with all its data and reserves its name. Returns `false` if it does not exist.
+    ///
+    /// The audit log keeps actions on the account itself, but the JID is erased from the details of other entries.
+    /// Erasure runs first, so that a retry after a database failure still finds the account and completes the deletion.
+    ///
+    /// Other users' rosters are left unchanged; see [`Roster::end_contact`](crate::Roster::end_contact).
     #[crate::boxed]
     pub async fn delete(&self, account: AccountId) -> Result<bool, StorageError> {
         const ADDRESS: &str =
@@ -174,7 +176,8 @@ impl Accounts {
             address = format!("{}@{}", row.text(0)?, row.text(1)?);
             audit_erasure::erase(&self.db, &address).await?;
         }
-        // In small steps, so that others do not wait long. The transaction below deletes the rest.
+        // Delete the archive in small batches to avoid blocking other writers. The transaction below deletes any
+        // remainder.
         self.log.delete_archived(account.into(), None).await?;
         let deletion = self.delete_row(account, &address);
         let (left_groups, deleted) = self.logins.changing(Some(account), deletion).await?;
@@ -186,7 +189,7 @@ impl Accounts {
         Ok(deleted > 0)
     }
 
-    /// Returns whether the account left any groups, and the number of deleted accounts.
+    /// Runs the deletion transaction. Returns whether the account was in any group, and the number of accounts deleted.
     async fn delete_row(&self, account: AccountId, address: &str) -> Result<(bool, u64), StorageError> {
         let row = self.get(account).await?;
         let mut tx = self.db.begin().await?;
@@ -200,7 +203,7 @@ impl Accounts {
             .await?;
         tx.revoke(account, RevocationEvent::Deleted).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
-        if let Some(row) = row.filter(|_| deleted > 0) {
+        if deleted > 0 && let Some(row) = row {
             Box::pin(tx.erase_traces(address, self.clock.now())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
@@ -208,13 +211,13 @@ impl Accounts {
         Ok((left, deleted))
     }
 
-    /// Stores the time of a login. It is written together with the next messages, in the order of the calls.
+    /// Queues an update of the last login time. Updates are written in call order with the next message log batch.
     pub fn record_login(&self, account: AccountId) {
         self.log.record_seen(account, self.clock.now(), None);
     }
 
-    /// Stores the end of the account's last session, with its status text. It is written together with the next
-    /// messages.
+    /// Queues the logout time and status text of the account's last session, to be written with the next message log
+    /// batch.
     pub fn record_logout(&self, account: AccountId, status: &str) {
         self.log.record_seen(account, self.clock.now(), Some(status.to_owned()));
     }
@@ -260,14 +263,15 @@ impl Account {
 /// Sorts after every localpart, because RFC 8265 does not allow noncharacters.
 const AFTER_ALL: &str = "\u{10ffff}";
 
-/// Range of the texts that start with `prefix`: the first text, and the first one after the range.
+/// Returns the half-open range `[start, end)` of strings that begin with `prefix`.
 pub(crate) fn prefix_bounds(prefix: &str) -> (String, String) {
     let end = prefix_end(prefix);
     (prefix.to_owned(), end.unwrap_or_else(|| AFTER_ALL.to_owned()))
 }
 
-/// The smallest text that sorts after all texts with this prefix. The order is that of bytes, which for UTF-8 is also
-/// that of characters. `None` for the empty prefix.
+/// Returns the smallest string that sorts after every string with this prefix, or `None` for the empty prefix.
+///
+/// Assumes byte order, which for UTF-8 equals code point order.
 fn prefix_end(prefix: &str) -> Option<String> {
     let mut characters: Vec<char> = prefix.chars().collect();
     while let Some(last) = characters.pop() {
@@ -279,13 +283,15 @@ fn prefix_end(prefix: &str) -> Option<String> {
     None
 }
 
-/// Marks the groups of an account as changed, before it is deleted or renamed. Returns `false` if it is in no group.
+/// Marks an account's groups as changed before the account is deleted or renamed. Returns `false` if it is not in any
+/// group.
 pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId) -> Result<bool, StorageError> {
     const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
-    // Lock order: groups before the account, as when a member is added. So look for groups before locking the account.
+    // The lock order is groups, then account (as when adding a member), so check for memberships before locking the
+    // account.
     if tx.row(IS_MEMBER, args![account]).await?.is_none() {
         tx.row(LOCK, args![account]).await?;
-        // Now that the account is locked, it cannot be added to a group. It may have been added just before.
+        // The lock prevents new memberships. Check again in case one was added just before we took it.
         if tx.row(IS_MEMBER, args![account]).await?.is_none() {
             return Ok(false);
         }
@@ -296,7 +302,7 @@ pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId
 }
 
 impl Transaction {
-    /// Locks the account's row until the transaction ends, so that changes to its data run one after another.
+    /// Locks the account's row until the transaction ends, serializing changes to its data.
     pub(crate) async fn lock_account(&mut self, account: AccountId) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
         match self.row(LOCK, args![account]).await? {

@@ -8,50 +8,50 @@ use crate::db::{Db, Row, Transaction, args};
 use crate::grants::{Extent, Holders};
 use crate::{AccountId, Clock, HostId, Parent, RevocationEvent, StorageError};
 
-/// Role of an administrator.
+/// An administrator's level of access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Full rights.
+    /// Full access to the whole server.
     Owner,
-    /// Full rights for one host.
+    /// Full access to one host.
     Host(HostId),
     /// Read access to everything.
     ReadOnly,
 }
 
-/// An account with a role.
+/// An account that holds an administrator role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Administrator {
-    /// The account's id.
+    /// The administrator's account.
     pub account: AccountId,
-    /// The localpart of its JID.
+    /// Localpart of the account's JID.
     pub localpart: String,
-    /// The domain of its JID.
+    /// Domainpart of the account's JID.
     pub domain: String,
-    /// The role.
+    /// The role currently held.
     pub role: Role,
     /// Time at which the role was granted.
     pub granted_at: Timestamp,
-    /// Address of the administrator who granted it.
+    /// JID of the administrator who granted the role.
     pub granted_by: String,
     /// `true` if a login requires a second factor.
     pub has_second_factor: bool,
 }
 
-/// Result of a change to an administrator.
+/// Outcome of granting or revoking a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoleChange {
-    /// The change was made.
+    /// The change was applied.
     Done,
     /// The account is not an administrator.
     NoAdministrator,
-    /// Refused: this is the last owner.
+    /// Rejected because the account is the last owner.
     LastOwner,
-    /// Refused: there is already an administrator.
+    /// Rejected because an administrator already exists.
     NotFirst,
 }
 
-/// All administrators.
+/// Storage handle for administrator roles.
 #[derive(Clone)]
 pub struct Administrators {
     pub(crate) db: Db,
@@ -59,19 +59,19 @@ pub struct Administrators {
 }
 
 impl Administrators {
-    /// Maximum length of the list, far above any real number.
+    /// Cap on the list length, far above any realistic number of administrators.
     const LIST_MAX: i64 = 1_000;
-    /// Beginning of [`Administrator::granted_by`] for a role from the claims of a provider.
+    /// Prefix of [`Administrator::granted_by`] for roles derived from an identity provider's claims.
     pub const BY_SOURCE: &str = "source ";
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
     }
 
-    /// Reads all administrators, sorted by address.
+    /// Reads all administrators, sorted by domain and localpart.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Administrator>, StorageError> {
-        // With CROSS JOIN, SQLite begins with the administrators. Otherwise it would read all accounts.
+        // CROSS JOIN makes SQLite drive the join from `administrators` instead of scanning all accounts.
         const LIST: &str = "SELECT d.account_id, a.localpart, h.domain, d.role, d.host_id, d.granted_at, d.granted_by, \
                             f.confirmed_at FROM administrators d CROSS JOIN accounts a CROSS JOIN hosts h \
                             LEFT JOIN second_factors f ON f.account_id = d.account_id \
@@ -90,15 +90,16 @@ impl Administrators {
         Ok(row.is_some())
     }
 
-    /// Reads the role of an account; `None` if it is not an administrator.
+    /// Reads an account's role, or `None` if it is not an administrator.
     #[crate::boxed]
     pub async fn role(&self, account: AccountId) -> Result<Option<Role>, StorageError> {
         let row = self.db.row(ROLE_OF, args![account]).await?;
         row.map(|row| Role::read(&row, 0)).transpose()
     }
 
-    /// Returns `true` if the role of an account comes from the claims of a provider. It then counts only after single
-    /// sign-on: somebody else may know a password of the account.
+    /// Returns `true` if the account's role derives from an identity provider's claims.
+    ///
+    /// Such a role applies only after single sign-on, because a third party may know one of the account's passwords.
     #[crate::boxed]
     pub async fn needs_sign_on(&self, account: AccountId) -> Result<bool, StorageError> {
         const BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
@@ -118,7 +119,7 @@ impl Administrators {
         is_only(&rows, account)
     }
 
-    /// Grants a role to an account. Replaces an earlier role. This is a [`RevocationEvent::RoleGranted`] or a
+    /// Grants a role, replacing any previous one. Triggers [`RevocationEvent::RoleGranted`] or
     /// [`RevocationEvent::RoleReduced`].
     #[crate::boxed]
     pub async fn grant(&self, account: AccountId, role: Role, by: &str) -> Result<RoleChange, StorageError> {
@@ -129,8 +130,8 @@ impl Administrators {
         self.put(tx, account, role, by).await
     }
 
-    /// Makes an account the first owner. Returns [`RoleChange::NotFirst`] if there is any administrator. Of two
-    /// concurrent calls, one succeeds.
+    /// Makes an account the first owner, or returns [`RoleChange::NotFirst`] if an administrator already exists. If
+    /// calls race, only one succeeds.
     #[crate::boxed]
     pub async fn grant_first(&self, account: AccountId, by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
@@ -141,7 +142,7 @@ impl Administrators {
         self.put(tx, account, Role::Owner, by).await
     }
 
-    /// Removes the role of an account. This is a [`RevocationEvent::RoleRevoked`].
+    /// Revokes an account's role, triggering [`RevocationEvent::RoleRevoked`].
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId) -> Result<RoleChange, StorageError> {
         self.revoke_with_successor(account, None).await
@@ -180,7 +181,8 @@ impl Administrators {
         Ok(RoleChange::Done)
     }
 
-    /// Revokes everything that derives from the role of the last owner, whose role itself cannot be revoked.
+    /// Revokes all grants derived from the account's role. Used for the last owner, whose role itself cannot be
+    /// revoked.
     #[crate::boxed]
     pub async fn revoke_all_but_role(&self, account: AccountId) -> Result<(), StorageError> {
         let mut tx = self.begin().await?;
@@ -193,7 +195,7 @@ impl Administrators {
         tx.commit().await
     }
 
-    /// Starts a change. Changes run one after another, on all nodes.
+    /// Begins a transaction and locks the `administrators` counter, which serializes role changes across all nodes.
     async fn begin(&self) -> Result<Transaction, StorageError> {
         let mut tx = self.db.begin().await?;
         tx.execute(
@@ -231,11 +233,11 @@ impl Administrators {
 }
 
 pub(crate) const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
-/// Other owners do not count while their backend has dropped them, because they may never return.
+/// Selects up to two owners. Other owners that their backend has removed do not count, because they may never return.
 const OWNERS: &str = "SELECT d.account_id FROM administrators d JOIN accounts a ON a.id = d.account_id \
                       WHERE d.role = 'owner' AND (a.left_source_at IS NULL OR a.id = ?) LIMIT 2";
 
-/// Returns `true` if the rows contain only this account.
+/// Returns `true` if `account` is the only entry in `owners`.
 fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
     match owners {
         [owner] => Ok(owner.account(0)? == account),
@@ -244,7 +246,7 @@ fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
 }
 
 impl Role {
-    /// Its name in the database and in the audit log.
+    /// Returns the name used in the database and the audit log.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -261,13 +263,13 @@ impl Role {
         }
     }
 
-    /// Reads a role from a column, and its host from the next one.
+    /// Decodes the role in `column` and its host ID in the next column.
     pub(crate) fn read(row: &Row, column: usize) -> Result<Self, StorageError> {
         match (row.text(column)?.as_str(), row.maybe_int(column + 1)?) {
             ("owner", _) => Ok(Self::Owner),
             ("host", Some(host)) => Ok(Self::Host(HostId::new(host))),
             ("read-only", _) => Ok(Self::ReadOnly),
-            _ => Err(StorageError::corrupt("an administrator has an unknown role")),
+            _ => Err(StorageError::corrupt("unknown administrator role")),
         }
     }
 }

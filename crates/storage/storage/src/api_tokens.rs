@@ -1,5 +1,4 @@
-//! Tokens for the REST API. They work on any node. The database stores only their hashes, so a stolen table does not
-//! give access.
+//! REST API tokens, valid on every node. Only hashes are stored, so a leaked table grants no access.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,31 +10,31 @@ use crate::db::{Db, Row, args, key};
 use crate::grants::{Extent, Holders};
 use crate::{AccountId, Clock, Parent, RevocationEvent, Role, StorageError};
 
-/// A token to be stored.
+/// Parameters for creating an API token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewApiToken {
-    /// The name, which is unique.
+    /// Unique name.
     pub name: String,
     /// The account that owns the token.
     pub account: AccountId,
-    /// The authority that creates it. A token created with another token ends with that one.
+    /// The grantor. A token created with another token is revoked along with that token.
     pub parent: Parent,
-    /// The token's role. It never has more rights than the account.
+    /// The token's role. Effective permissions never exceed the owning account's.
     pub role: Role,
     /// Expiry time; `None` for no expiry.
     pub expires_at: Option<Timestamp>,
-    /// The only things that it may do. Empty: everything that its role may.
+    /// Scopes that the token is restricted to. If empty, only the role limits the token.
     pub scopes: Vec<String>,
 }
 
 /// A stored token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiToken {
-    /// The name.
+    /// Unique name.
     pub name: String,
-    /// The localpart of the account that owns the token.
+    /// Localpart of the owning account.
     pub localpart: String,
-    /// The domain of that account.
+    /// Domainpart of the owning account.
     pub domain: String,
     /// The token's role.
     pub role: Role,
@@ -45,17 +44,17 @@ pub struct ApiToken {
     pub account_role: Option<Role>,
     /// Domain of the administered host, if the account's role is [`Role::Host`].
     pub account_host: Option<String>,
-    /// `true` if the account is currently locked, or its source does not let it in.
+    /// Whether the account is currently locked or denied access by its authentication backend.
     pub is_locked: bool,
     /// Creation time.
     pub created_at: Timestamp,
     /// Expiry time; `None` for no expiry.
     pub expires_at: Option<Timestamp>,
-    /// Time of the last use; `None` if it was never used.
+    /// When the token was last used, if ever.
     pub used_at: Option<Timestamp>,
     /// `true` if the token has expired.
     pub has_expired: bool,
-    /// The only things that it may do. Empty: everything that its role may.
+    /// Scopes that the token is restricted to. If empty, only the role limits the token.
     pub scopes: Vec<String>,
 }
 
@@ -64,13 +63,13 @@ pub struct ApiToken {
 pub enum ApiTokenAdded {
     /// The token was added.
     Done,
-    /// There is a token with this name.
+    /// The name is already taken.
     Exists,
-    /// There are already [`ApiTokens::MAX_TOKENS`].
+    /// The [`ApiTokens::MAX_TOKENS`] limit has been reached.
     TooMany,
 }
 
-/// All API tokens.
+/// Storage handle for API tokens.
 #[derive(Clone)]
 pub struct ApiTokens {
     db: Db,
@@ -82,7 +81,7 @@ impl ApiTokens {
     pub const MAX_TOKENS: i64 = 1_000;
     /// Maximum length of a name, in bytes.
     pub const MAX_NAME_BYTES: usize = 64;
-    /// Minimum interval between updates of the time of the last use. It saves writes.
+    /// Minimum interval between `used_at` updates, to reduce writes.
     const TOUCH_INTERVAL: Duration = Duration::from_mins(1);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
@@ -99,7 +98,7 @@ impl ApiTokens {
                            parent_token) VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
         const SCOPES: &str = "INSERT INTO api_token_scopes (token_name, scopes) VALUES (?, ?)";
         let name = key(
-            StaticText("the token's name, in bytes,"),
+            StaticText("the token name, in bytes,"),
             &token.name,
             Self::MAX_NAME_BYTES,
         )?;
@@ -113,6 +112,7 @@ impl ApiTokens {
         if last.is_some() {
             return Ok(ApiTokenAdded::TooMany);
         }
+
         let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now());
         let values = args![
             name,
@@ -159,7 +159,7 @@ impl ApiTokens {
         row.map(|row| ApiToken::read(&row, self.clock.now())).transpose()
     }
 
-    /// Finds a token by its hash, even if it has expired or its account has no rights.
+    /// Finds a token by hash, even if it has expired or its account has lost its role.
     #[crate::boxed]
     pub async fn find(&self, token_hash: &[u8]) -> Result<Option<ApiToken>, StorageError> {
         let row = self
@@ -169,7 +169,7 @@ impl ApiTokens {
         row.map(|row| ApiToken::read(&row, self.clock.now())).transpose()
     }
 
-    /// Updates the time of the last use.
+    /// Updates the token's last-used time, at most once per `TOUCH_INTERVAL`.
     #[crate::boxed]
     pub async fn touch(&self, token: &ApiToken) -> Result<(), StorageError> {
         let now = self.clock.now();
@@ -235,7 +235,7 @@ impl ApiToken {
             None => None,
         };
         let scopes = row.maybe_text(15)?.map(|json| serde_json::from_str(&json)).transpose();
-        let scopes = scopes.map_err(|_| StorageError::corrupt("the scopes of a token are damaged"))?;
+        let scopes = scopes.map_err(|_| StorageError::corrupt("invalid API token scopes"))?;
         Ok(Self {
             scopes: scopes.unwrap_or_default(),
             name: row.text(0)?,

@@ -1,4 +1,4 @@
-//! Preferences of users for their archives (XEP-0441), and limits that administrators set for hosts and accounts.
+//! Users' archiving preferences (XEP-0441), and the retention limits that administrators set per host or account.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,21 @@ use serde::{Deserialize, Serialize};
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, Changed, HostId, StorageError};
 
-/// Preferences and limits of all archives.
+/// Storage handle for archiving preferences and retention limits.
 #[derive(Clone)]
 pub struct Archives {
     db: Db,
 }
 
-/// Rule for the messages of all addresses that are on no list.
+/// Archiving behavior for JIDs on neither the `always` nor the `never` list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ArchiveRule {
-    /// They are archived.
+    /// Archive all messages.
     #[default]
     Always,
-    /// They are not archived.
+    /// Archive no messages.
     Never,
-    /// Those of contacts are archived.
+    /// Archive only messages exchanged with contacts.
     Roster,
 }
 
@@ -35,32 +35,32 @@ impl Choice for ArchiveRule {
     ];
 }
 
-/// A user's choice of messages to archive.
+/// A user's archiving preferences.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchivePreferences {
-    /// Rule for all other addresses.
+    /// Rule for JIDs on neither list.
     pub default: ArchiveRule,
-    /// Addresses whose messages are archived.
+    /// JIDs whose messages are always archived.
     pub always: BTreeSet<String>,
-    /// Addresses whose messages are not archived.
+    /// JIDs whose messages are never archived.
     pub never: BTreeSet<String>,
 }
 
-/// Limits of an archive. 0: no limit.
+/// Retention limits for an archive. Zero means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveLimits {
-    /// Age of the oldest message in days.
+    /// Maximum message age in days.
     pub max_days: u32,
-    /// Number of messages.
+    /// Maximum number of messages.
     pub max_messages: u32,
 }
 
-/// Limits of one host or account. `None`: the limit of the host, or the general one.
+/// Retention overrides for one host or account. A `None` field inherits the host's or the server-wide limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OwnArchiveLimits {
-    /// Age of the oldest message in days. 0: no limit.
+    /// Maximum message age in days, or 0 for unlimited.
     pub max_days: Option<u32>,
-    /// Number of messages. 0: no limit.
+    /// Maximum number of messages, or 0 for unlimited.
     pub max_messages: Option<u32>,
 }
 
@@ -81,13 +81,13 @@ impl ArchiveRule {
     fn parse(text: &str) -> Result<Self, StorageError> {
         let rule = RULES.iter().find(|(_, name)| *name == text);
         rule.map(|(rule, _)| *rule)
-            .ok_or_else(|| StorageError::corrupt("an archive has an unknown rule"))
+            .ok_or_else(|| StorageError::corrupt("unknown archive rule"))
     }
 }
 
 impl ArchivePreferences {
-    /// Whether messages of an address are archived, by its full or its bare JID (XEP-0441 §2.3). `None`: neither list
-    /// has it.
+    /// Returns whether to archive a JID's messages, or `None` if it is on neither list. The full JID takes precedence
+    /// over the bare JID (XEP-0441 §2.3).
     #[must_use]
     pub fn listed(&self, full: &str, bare: &str) -> Option<bool> {
         let of = |jid: &str| match (self.never.contains(jid), self.always.contains(jid)) {
@@ -114,10 +114,10 @@ impl Archives {
         Self { db }
     }
 
-    /// Replaces the preferences of an account.
+    /// Replaces an account's preferences.
     ///
     /// # Errors
-    /// If an address is too long, or the database does not answer.
+    /// Fails if a JID is too long or the database is unavailable.
     #[crate::boxed]
     pub async fn set_preferences(
         &self,
@@ -131,22 +131,22 @@ impl Archives {
             .await?;
         tx.execute(ADD, args![account, "", preferences.default.as_str()])
             .await?;
-        // An address on both lists is on the stricter one.
+        // `never` wins if a JID is on both lists.
         let always = preferences.always.difference(&preferences.never);
         let always = always.map(|jid| (jid, ArchiveRule::Always));
         let never = preferences.never.iter().map(|jid| (jid, ArchiveRule::Never));
         for (jid, rule) in always.chain(never) {
-            let jid = key(StaticText("an address, in bytes,"), jid, MAX_JID_BYTES)?;
+            let jid = key(StaticText("a JID, in bytes,"), jid, MAX_JID_BYTES)?;
             tx.execute(ADD, args![account, jid, rule.as_str()]).await?;
         }
         tx.journal(Changed::Profile(account)).await?;
         tx.commit().await
     }
 
-    /// The own limits of an account's archive.
+    /// Reads an account's retention overrides.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn account_limits(&self, account: AccountId) -> Result<OwnArchiveLimits, StorageError> {
         const GET: &str = "SELECT max_days, max_messages FROM archive_account_limits WHERE account_id = ?";
@@ -154,10 +154,10 @@ impl Archives {
         row.map_or(Ok(OwnArchiveLimits::default()), |row| OwnArchiveLimits::read(&row))
     }
 
-    /// Sets the own limits of an account's archive.
+    /// Sets an account's retention overrides.
     ///
     /// # Errors
-    /// If there is no such account, or the database does not answer.
+    /// Fails if the account does not exist or the database is unavailable.
     #[crate::boxed]
     pub async fn set_account_limits(&self, account: AccountId, limits: OwnArchiveLimits) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(
@@ -169,10 +169,10 @@ impl Archives {
         self.set_limits(SET, account.get(), limits).await
     }
 
-    /// The limits of the archives of a host's accounts.
+    /// Reads the retention overrides that apply to a host's accounts.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn host_limits(&self, host: HostId) -> Result<OwnArchiveLimits, StorageError> {
         const GET: &str = "SELECT max_days, max_messages FROM archive_host_limits WHERE host_id = ?";
@@ -180,10 +180,10 @@ impl Archives {
         row.map_or(Ok(OwnArchiveLimits::default()), |row| OwnArchiveLimits::read(&row))
     }
 
-    /// Sets the limits of the archives of a host's accounts.
+    /// Sets the retention overrides that apply to a host's accounts.
     ///
     /// # Errors
-    /// If there is no such host, or the database does not answer.
+    /// Fails if the host does not exist or the database is unavailable.
     #[crate::boxed]
     pub async fn set_host_limits(&self, host: HostId, limits: OwnArchiveLimits) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(
@@ -205,7 +205,7 @@ impl Archives {
 }
 
 impl ArchivePreferences {
-    /// Adds a row of `archive_rules`: an address and its rule.
+    /// Applies a `(jid, rule)` row from `archive_rules`. The row with an empty JID holds the default rule.
     pub(crate) fn add_rule(&mut self, row: &Row) -> Result<(), StorageError> {
         let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
         match rule {

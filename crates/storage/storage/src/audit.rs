@@ -1,8 +1,8 @@
 //! Audit log of administrative actions.
 //!
-//! An entry is added before the action and completed after it, so that every action is recorded. The first change to
-//! the database marks the entry in the same transaction. So an entry without an outcome shows whether anything was
-//! changed.
+//! An entry is inserted before its action starts and completed afterwards, so no action goes unrecorded. The action's
+//! first database write marks the entry in the same transaction, so even an entry that was never completed shows
+//! whether anything changed.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
 /// An administrative action that is about to start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewAuditEntry {
-    /// The person or program that acts.
+    /// The user or API client performing the action.
     pub actor: String,
     /// IP address of the client; `None` for local actions.
     pub address: Option<String>,
@@ -26,7 +26,7 @@ pub struct NewAuditEntry {
     pub node: String,
     /// Name of the action, for example `account.lock`.
     pub operation: String,
-    /// Object of the action, for example an address.
+    /// Object of the action, such as a JID.
     pub target: String,
     /// The old value.
     pub before: Option<String>,
@@ -34,21 +34,23 @@ pub struct NewAuditEntry {
     pub after: Option<String>,
 }
 
-/// An entry of the audit log.
+/// A stored audit log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditEntry {
-    /// The id. Later entries have greater ids.
+    /// Entry ID, increasing over time.
     pub id: i64,
-    /// Start of the action.
+    /// When the action started.
     pub at: Timestamp,
-    /// The action.
+    /// The details recorded when the action started.
     pub details: NewAuditEntry,
-    /// Result of the action. `None` means that it is still running or that its node has stopped, and that it has not
-    /// changed the database. [`AuditLog::CHANGED`] means the same, but the database was changed.
+    /// Result of the action.
+    ///
+    /// If the action is still running or its node stopped first, this is [`AuditLog::CHANGED`] if it has written to the
+    /// database and `None` otherwise.
     pub outcome: Option<String>,
 }
 
-/// Filter for audit entries. Texts match exact substrings, and an empty text matches everything.
+/// Filter for audit entries. Strings match as literal substrings, and an empty string matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuditFilter {
     /// Substring of the actor.
@@ -59,20 +61,20 @@ pub struct AuditFilter {
     pub target: String,
     /// Substring of the old value, the new value or the outcome.
     pub text: String,
-    /// Domain of the target: the domain itself or an address on it.
+    /// Matches targets that are this domain or a JID on it.
     pub host: String,
-    /// Earliest time.
+    /// Start of the time range (inclusive).
     pub since: Option<Timestamp>,
     /// End of the time range (exclusive).
     pub until: Option<Timestamp>,
-    /// Only entries before the one with this id.
+    /// Pagination cursor: matches only entries with a lower ID.
     pub before: Option<i64>,
 }
 
-/// Maximum clock difference between nodes. The time in an entry's id may be ahead of the entry's own time by this much.
+/// Maximum clock skew between nodes. The timestamp in an entry's ID may be this far ahead of its `done_at`.
 const CLOCK_SKEW_MAX: Duration = Duration::from_hours(24);
 
-/// The audit log.
+/// Storage handle for the audit log.
 #[derive(Clone)]
 pub struct AuditLog {
     db: Db,
@@ -82,9 +84,9 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Maximum length of a text, in bytes. Longer texts are cut.
+    /// Maximum length of a text field, in bytes. Longer values are truncated.
     pub const MAX_TEXT_BYTES: usize = 4 * 1024;
-    /// Outcome of an action between its first change to the database and its end.
+    /// Provisional outcome of an unfinished action that has already written to the database.
     pub const CHANGED: &str = audit_scope::CHANGED;
     /// Maximum number of entries that one call deletes.
     pub const DELETE_BATCH_SIZE: u64 = 500;
@@ -95,7 +97,7 @@ impl AuditLog {
         Self { db, clock, ids, events }
     }
 
-    /// Adds an entry before an action starts, and returns its id.
+    /// Inserts the entry for an action that is about to start, and returns its ID.
     #[crate::boxed]
     pub async fn begin(&self, entry: &NewAuditEntry) -> Result<i64, StorageError> {
         const ADD: &str = "INSERT INTO audit_log (id, done_at, actor, address, node, action, target, value_before, \
@@ -112,7 +114,7 @@ impl AuditLog {
             entry.before.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
             entry.after.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
         ];
-        // Actions can be nested. The entry of an inner action is not a change made by the outer one.
+        // Actions can nest, and inserting an inner action's entry must not count as a write by the outer action.
         audit_scope::outside(async {
             let mut tx = self.db.begin().await?;
             tx.execute(ADD, values).await?;
@@ -125,8 +127,10 @@ impl AuditLog {
         Ok(id.raw())
     }
 
-    /// Runs `work` as the action with this entry. Its first change to the database also marks the entry, in the same
-    /// transaction. Work of other tasks, such as the writer of the message log, does not count.
+    /// Runs `work` in the scope of entry `id`, so that its first database write marks the entry in the same
+    /// transaction.
+    ///
+    /// Writes by other tasks, such as the message log writer, are not tracked.
     pub async fn during<T>(&self, id: i64, work: Pin<Box<dyn Future<Output = T> + Send + '_>>) -> T {
         audit_scope::during(id, work).await
     }
@@ -149,7 +153,7 @@ impl AuditLog {
         .await
     }
 
-    /// Writes an event about an entry. The values before and after are left out: they may have texts of users.
+    /// Writes an event for an entry, omitting the old and new values because they may contain user content.
     async fn write_event(
         &self,
         tx: &mut Transaction,
@@ -170,7 +174,7 @@ impl AuditLog {
         tx.write_events(self.events.create("", &event(data)).as_slice()).await
     }
 
-    /// Replaces the outcome of an entry for failed console logins, which counts them.
+    /// Overwrites the outcome of a `console.login-failed` entry, which holds a running count of failures.
     #[crate::boxed]
     pub async fn update_outcome(&self, id: i64, outcome: &str) -> Result<(), StorageError> {
         const UPDATE: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND action = 'console.login-failed'";
@@ -178,12 +182,13 @@ impl AuditLog {
         self.db.execute(UPDATE, args![outcome, id]).await.map(|_| ())
     }
 
-    /// Deletes the oldest entries from before `time` and returns their number. Deletes at
-    /// most [`AuditLog::DELETE_BATCH_SIZE`], so that other queries do not wait long. A smaller result means that none
-    /// are left.
+    /// Deletes the oldest entries before `time` and returns how many were deleted.
+    ///
+    /// Deletes at most [`AuditLog::DELETE_BATCH_SIZE`] to avoid blocking other queries. A smaller count means that none
+    /// remain.
     #[crate::boxed]
     pub async fn delete_batch_before(&self, time: Cutoff) -> Result<u64, StorageError> {
-        // Ids grow with time, so the index of the ids finds the oldest entries.
+        // IDs are time-ordered, so the primary key index yields the oldest entries first.
         const DELETE: Sql = Sql::differing(
             "DELETE FROM audit_log WHERE id IN (SELECT id FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?)",
             "DELETE FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?",
@@ -193,10 +198,10 @@ impl AuditLog {
         self.db.execute(DELETE, args![before, time, limit]).await
     }
 
-    /// Reads entries, the latest first.
+    /// Reads matching entries, newest first.
     #[crate::boxed]
     pub async fn list(&self, filter: &AuditFilter, limit: u32) -> Result<Vec<AuditEntry>, StorageError> {
-        // Substring functions instead of LIKE, because they have no wildcards.
+        // Use substring functions rather than LIKE, which would interpret wildcards in the filter.
         const PAGE: Sql = Sql::of_each(
             page!("instr(", "target || '/'"),
             page!("strpos(", "target || '/'"),
@@ -233,8 +238,8 @@ impl AuditLog {
     }
 }
 
-/// Builds the query. `$find` is the database's substring function. `$target` is the target followed by a slash, so that
-/// a domain matches only at the end of an address.
+/// Builds the list query. `$find` is the database's substring function. `$target` is the target with a slash appended,
+/// so that a domain matches only a JID's whole domainpart.
 macro_rules! page {
     ($find:literal, $target:literal) => {
         concat!(
@@ -262,7 +267,7 @@ macro_rules! page {
 }
 use page;
 
-/// Cuts a text to a maximum length.
+/// Truncates `text` to at most `bytes` bytes, on a character boundary.
 fn cut(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }

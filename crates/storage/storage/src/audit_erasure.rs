@@ -1,13 +1,13 @@
-//! Removal of deleted accounts from the details of the audit log, and from the origins of those that they invited.
+//! Erases deleted accounts' JIDs from audit log details and from their invitees' origin records.
 //!
-//! After the deletion of an account or its host, addresses are removed from the details of other actions: members added
-//! to a group, contacts of other accounts. The entries themselves stay, with their actor and target, because that is
+//! When an account or its host is deleted, the JID is redacted wherever another action mentions it, for example as a
+//! new group member or contact. The entries themselves are kept, including actor and target, because recording those is
 //! the purpose of the audit log.
 
 use crate::StorageError;
 use crate::db::{Db, Sql, args, audit_scope};
 
-/// Text that replaces the address.
+/// Replacement for an erased JID.
 pub(crate) const PLACEHOLDER: &str = "(a deleted account)";
 
 /// Number of entries read per query.
@@ -37,13 +37,13 @@ macro_rules! invited {
     };
 }
 
-/// Removes a prepared address. `@` and a domain removes all addresses of the domain.
+/// Erases a normalized bare JID. Passing `@domain` erases every JID on that domain.
 pub(crate) async fn erase(db: &Db, address: &str) -> Result<(), StorageError> {
     erase_details(db, address).await?;
     Box::pin(erase_inviter(db, address)).await
 }
 
-/// The inviter is an account, or a token with the address of its account.
+/// Erases the JID from `invited_by`, which names either an account, or an API token and its owner's JID.
 async fn erase_inviter(db: &Db, address: &str) -> Result<(), StorageError> {
     const INVITED: Sql = Sql::of_each(invited!("instr("), invited!("strpos("), invited!("INSTR("));
     const SET: &str = "UPDATE account_origins SET invited_by = ? WHERE account_id = ?";
@@ -60,9 +60,9 @@ async fn erase_inviter(db: &Db, address: &str) -> Result<(), StorageError> {
 async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
     const PAGE: Sql = Sql::of_each(page!("instr("), page!("strpos("), page!("INSTR("));
     const VALUES: &str = "UPDATE audit_log SET value_before = ?, value_after = ? WHERE id = ?";
-    // The action may still be running and store its outcome at the same time.
+    // Compare-and-swap, because the action may still be running and store its outcome concurrently.
     const OUTCOME: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND outcome = ?";
-    // Changes to the audit log do not mark the entry of the current action.
+    // Edits to the audit log must not mark the current action's entry as changed.
     audit_scope::outside(async {
         let mut after = i64::MIN;
         loop {
@@ -87,8 +87,8 @@ async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
     .await
 }
 
-/// Replaces the address in a text by the placeholder, but not if it is part of a longer address. For a domain, the
-/// localparts of its addresses are replaced as well.
+/// Replaces each occurrence of the JID in `text` with the placeholder, unless it is part of a longer JID. For
+/// `@domain`, the preceding localpart is replaced as well.
 fn without_address(text: &str, address: &str) -> String {
     let is_domain = address.starts_with('@');
     let (mut result, mut rest) = (String::with_capacity(text.len()), text);
@@ -113,12 +113,13 @@ fn without_address(text: &str, address: &str) -> String {
     result
 }
 
-/// Returns `true` if a localpart can contain this character. RFC 7622 §3.3.1 allows nearly everything else.
+/// Returns `true` if `character` counts as part of a localpart. RFC 7622 §3.3.1 allows nearly everything that is not
+/// excluded here.
 fn is_localpart_character(character: char) -> bool {
     !character.is_whitespace() && !"\"&'/:<>@()[],;=".contains(character)
 }
 
-/// Returns `true` if the text after a domain continues it, as `-2.org` does.
+/// Returns `true` if `after` extends the matched domain into a longer one, as `-2.org` would.
 fn domain_continues(after: &str) -> bool {
     let mut characters = after.chars();
     match characters.next() {

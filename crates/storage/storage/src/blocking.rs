@@ -1,17 +1,17 @@
-//! XEP-0191: Blocking Command. Block lists of accounts.
+//! Per-account blocklists (XEP-0191: Blocking Command).
 
 use i18n::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, key};
 use crate::{AccountId, Changed, HostId, ListQuota, StorageError};
 
-/// Values that the quota of a block list limits.
+/// Error labels for the blocklist's item and byte quotas.
 pub(crate) const QUOTA: [StaticText; 2] = [
-    StaticText("the block list, in addresses,"),
-    StaticText("the block list, in bytes,"),
+    StaticText("the blocklist, in JIDs,"),
+    StaticText("the blocklist, in bytes,"),
 ];
 
-/// The block lists of all accounts.
+/// Storage handle for per-account blocklists.
 #[derive(Clone)]
 pub struct Blocking {
     db: Db,
@@ -22,7 +22,7 @@ impl Blocking {
         Self { db }
     }
 
-    /// Reads the account's block list.
+    /// Reads an account's blocklist, sorted by JID.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<String>, StorageError> {
         let rows = self
@@ -35,7 +35,7 @@ impl Blocking {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Returns those of the accounts of a host that have one of these addresses on their block lists.
+    /// Returns the subset of `localparts` whose accounts block any of the given JIDs.
     #[crate::boxed]
     pub async fn find_blocking(
         &self,
@@ -50,7 +50,7 @@ impl Blocking {
         let mut found = Vec::new();
         for chunk in localparts.chunks(AT_ONCE) {
             let mut values = vec![Value::from(host.get())];
-            // A short chunk repeats its last name, so that one prepared statement is enough.
+            // Pad a short chunk by repeating its last localpart, so that one prepared statement suffices.
             values.extend((0..AT_ONCE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
             values.extend(addresses.map(Value::from));
             for row in self.db.rows(FIND, &values).await? {
@@ -60,10 +60,10 @@ impl Blocking {
         Ok(found)
     }
 
-    /// Adds addresses in one transaction.
+    /// Adds JIDs to an account's blocklist atomically.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if an address is too long, or the list would exceed the quota.
+    /// [`StorageError::TooLarge`] if a JID is too long or the list would exceed `quota`.
     pub async fn add(
         &self,
         account: AccountId,
@@ -82,6 +82,7 @@ impl Blocking {
                 limit: quota.items,
             });
         }
+
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for jid in jids {
@@ -90,7 +91,7 @@ impl Blocking {
                 args![
                     account,
                     key(
-                        StaticText("the blocked address, in bytes,"),
+                        StaticText("the blocked JID, in bytes,"),
                         jid.as_ref(),
                         MAX_JID_BYTES
                     )?
@@ -103,7 +104,7 @@ impl Blocking {
         tx.commit().await
     }
 
-    /// Removes addresses.
+    /// Removes JIDs from an account's blocklist.
     pub async fn remove(&self, account: AccountId, jids: &[impl AsRef<str>]) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         for jid in jids {
@@ -117,7 +118,7 @@ impl Blocking {
         tx.commit().await
     }
 
-    /// Removes all addresses.
+    /// Empties an account's blocklist.
     #[crate::boxed]
     pub async fn clear(&self, account: AccountId) -> Result<(), StorageError> {
         self.db
@@ -131,7 +132,7 @@ impl Blocking {
     }
 }
 
-/// Selects the number of addresses, and their size in bytes.
+/// Selects the number of blocked JIDs and their total size in bytes.
 macro_rules! size {
     ($integer:literal) => {
         concat!(

@@ -1,4 +1,4 @@
-//! The block list of the server. `shared_blocklists` has the lists of others that it follows.
+//! The server-wide blocklist. Subscriptions to third-party lists are in `shared_blocklists`.
 
 use std::sync::Arc;
 
@@ -8,27 +8,27 @@ use jiff::Timestamp;
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Clock, StorageError};
 
-/// The block list of the server, and the shared lists that it follows.
+/// Storage handle for the server-wide blocklist and the shared lists that the server subscribes to.
 #[derive(Clone)]
 pub struct Blocklist {
     pub(crate) db: Db,
     clock: Arc<dyn Clock>,
 }
 
-/// An entry that an administrator has made.
+/// A blocklist entry added by an administrator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlocklistEntry {
-    /// Bare JID, or a domain with its subdomains.
+    /// A bare JID, or a domain (which includes its subdomains).
     pub jid: String,
-    /// Whether it is never blocked, whatever wider entries and shared lists say.
+    /// Whether this is an exemption, which overrides broader entries and shared lists.
     pub is_exempt: bool,
-    /// Explanation by the administrator; may be empty.
+    /// The administrator's explanation. May be empty.
     pub reason: String,
-    /// The administrator.
+    /// The administrator who added the entry.
     pub added_by: String,
-    /// Time of the entry.
+    /// When the entry was added or last replaced.
     pub added_at: Timestamp,
-    /// Number of refused stanzas and streams.
+    /// Number of stanzas and streams rejected because of this entry.
     pub hits: u64,
 }
 
@@ -37,18 +37,18 @@ impl Blocklist {
         Self { db, clock }
     }
 
-    /// A counter that grows with every change of who is blocked, on any node.
+    /// Returns the blocklist version, which increases whenever any node changes who is blocked.
     #[crate::boxed]
     pub async fn version(&self) -> Result<i64, StorageError> {
         let row = self.db.row(VERSION, args![]).await?;
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Adds an entry, or replaces the one for this JID. Returns the new version; `None` if the list has `max_entries`
-    /// others already.
+    /// Adds or replaces the entry for `jid`. Returns the new version, or `None` if the list already has `max_entries`
+    /// other entries.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address is too long.
+    /// [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
     pub async fn put(
         &self,
@@ -63,7 +63,7 @@ impl Blocklist {
         const ADD: &str =
             "INSERT INTO blocklist (is_exempt, reason, added_by, added_at, jid, hits) VALUES (?, ?, ?, ?, ?, 0)";
         const OTHERS: &str = "SELECT COUNT(*) FROM blocklist WHERE jid <> ?";
-        let jid = key(StaticText("the blocked address, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
         let others = tx.row(OTHERS, args![jid]).await?.map_or(Ok(0), |row| row.int(0))?;
         if others >= i64::from(max_entries) {
@@ -82,7 +82,7 @@ impl Blocklist {
         self.delete("DELETE FROM blocklist WHERE jid = ?", jid).await
     }
 
-    /// Removes an entry that blocks. Returns `false` if it does not exist, or is an exemption.
+    /// Removes a blocking entry. Returns `false` if the entry does not exist or is an exemption.
     pub async fn unblock(&self, jid: &str) -> Result<bool, StorageError> {
         self.delete("DELETE FROM blocklist WHERE jid = ? AND is_exempt = 0", jid)
             .await
@@ -98,7 +98,7 @@ impl Blocklist {
         Ok(true)
     }
 
-    /// Reads entries in the order of their JIDs. `after` is the last JID of the previous page, or empty.
+    /// Reads a page of entries sorted by JID. `after` is the previous page's last JID, or empty for the first page.
     #[crate::boxed]
     pub async fn list(&self, after: &str, limit: u32) -> Result<Vec<BlocklistEntry>, StorageError> {
         const LIST: &str = "SELECT jid, is_exempt, reason, added_by, added_at, hits FROM blocklist WHERE jid > ? \
@@ -107,20 +107,20 @@ impl Blocklist {
         rows.iter().map(BlocklistEntry::read).collect()
     }
 
-    /// Reads the JIDs of all entries, each with whether it is exempt.
+    /// Reads all entries as `(jid, is_exempt)` pairs.
     #[crate::boxed]
     pub async fn jids(&self) -> Result<Vec<(String, bool)>, StorageError> {
         let rows = self.db.rows("SELECT jid, is_exempt FROM blocklist", args![]).await?;
         rows.iter().map(|row| Ok((row.text(0)?, row.flag(1)?))).collect()
     }
 
-    /// Adds to the hits of entries, and of shared lists by their ids.
+    /// Increments the hit counters of entries (by JID) and shared lists (by ID).
     #[crate::boxed]
     pub async fn add_hits(&self, entries: &[(String, u32)], lists: &[(i64, u32)]) -> Result<(), StorageError> {
         const OF_ENTRY: &str = "UPDATE blocklist SET hits = hits + ? WHERE jid = ?";
         const OF_LIST: &str = "UPDATE shared_blocklists SET hits = hits + ? WHERE id = ?";
         let mut tx = self.db.begin().await?;
-        // All writers of these tables take this lock first, so that they cannot deadlock.
+        // Every writer to these tables takes this lock first, which prevents deadlocks.
         tx.row(Sql::locking(VERSION), args![]).await?;
         for (jid, hits) in entries {
             tx.execute(OF_ENTRY, args![i64::from(*hits), jid.as_str()]).await?;
@@ -131,7 +131,7 @@ impl Blocklist {
         tx.commit().await
     }
 
-    /// Begins a change, and returns the version after it. Other changes wait until the transaction ends.
+    /// Begins a transaction, bumps the version and returns the new value. The counter's row lock serializes changes.
     pub(crate) async fn begin_change(&self) -> Result<(Transaction, i64), StorageError> {
         const COUNT: Sql = Sql::differing(
             "INSERT INTO counters (name, value) VALUES ('blocklist', 1) \
@@ -144,7 +144,7 @@ impl Blocklist {
         Ok((tx, version))
     }
 
-    /// Commits a change, and tells the nodes.
+    /// Commits a change and notifies all nodes.
     pub(crate) async fn commit_change(&self, tx: Transaction) -> Result<(), StorageError> {
         tx.commit().await?;
         self.db.notify().await;

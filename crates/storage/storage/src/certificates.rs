@@ -10,7 +10,7 @@ use crate::{Clock, HostId, StorageError};
 /// A host's certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredCertificate {
-    /// The host's id.
+    /// The host that the certificate is for.
     pub host: HostId,
     /// The host's domain.
     pub domain: String,
@@ -18,7 +18,7 @@ pub struct StoredCertificate {
     pub chain: String,
     /// The private key, encrypted.
     pub sealed_key: Vec<u8>,
-    /// The origin of the certificate.
+    /// Whether the certificate was ordered or imported.
     pub source: CertificateOrigin,
     /// Time at which it was stored.
     pub stored_at: Timestamp,
@@ -27,13 +27,13 @@ pub struct StoredCertificate {
 /// Origin of a stored certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateOrigin {
-    /// Ordered with ACME.
+    /// Obtained through ACME.
     Acme,
     /// Imported by an administrator.
     Import,
 }
 
-/// The stored certificates of all hosts.
+/// Storage handle for all hosts' certificates.
 #[derive(Clone)]
 pub struct StoredCertificates {
     db: Db,
@@ -53,7 +53,7 @@ impl StoredCertificates {
         self.db.rows(ALL, args![]).await?.iter().map(read).collect()
     }
 
-    /// Stores a host's certificate, replaces the old one, and notifies all nodes.
+    /// Stores a host's certificate, replacing any previous one, and notifies all nodes.
     #[crate::boxed]
     pub async fn put(
         &self,
@@ -83,8 +83,9 @@ impl StoredCertificates {
     }
 }
 
-/// Makes all nodes notice a change to certificates or orders. Call it first in a transaction: it locks a counter, so
-/// that changes run one after another.
+/// Bumps the `certificates` counter so that all nodes notice a change to certificates or orders.
+///
+/// Call this first in a transaction, because the counter's row lock serializes changes.
 pub(crate) async fn announce_change(tx: &mut Transaction) -> Result<(), StorageError> {
     const INCREMENT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'certificates'";
     tx.execute(INCREMENT, args![]).await.map(|_| ())

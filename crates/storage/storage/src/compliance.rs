@@ -1,5 +1,5 @@
-//! The compliance archive of a host: its settings, its legal holds, and the users who were told of it. Its messages are
-//! in the log, with the owner [`LogOwner::Host`].
+//! Per-host compliance archives: settings, legal holds and user notices. The messages themselves live in the message
+//! log under [`LogOwner::Host`].
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -7,46 +7,47 @@ use jiff::Timestamp;
 use crate::db::{MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, HostId, Hosts, LogDirection, LogId, LogOwner, RoomService, StorageError, StoredMessage};
 
-/// Rows of the log that one call of [`Hosts::messages_to_copy`] reads.
+/// Number of log rows scanned per call to [`Hosts::messages_to_copy`].
 const COPY_ROWS: i64 = 500;
 
-/// Settings of the compliance archive of a host.
+/// A host's compliance archive settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Compliance {
-    /// Time at which it was turned on; `None` while it is off.
+    /// When the archive was enabled, or `None` while it is disabled.
     pub since: Option<Timestamp>,
-    /// Age at which its messages are deleted; 0: never.
+    /// Retention period in days, or 0 to keep messages forever.
     pub keep_days: u32,
-    /// The message that tells users of it; empty: the default one.
+    /// Notice that informs users about the archive. Empty selects the default text.
     pub notice: String,
-    /// Whether messages of other archives are still to be copied into it.
+    /// Whether a backfill from other archives is still in progress.
     pub is_copying: bool,
 }
 
-/// An address whose messages are not deleted from the compliance archive.
+/// Exempts a JID's messages from compliance archive retention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LegalHold {
-    /// Bare JID of an account or a room, or the host for all messages.
+    /// Bare JID of an account or room, or the host's domain to hold all messages.
     pub address: String,
-    /// The reason, such as the number of a case.
+    /// Justification, such as a case number.
     pub reason: String,
-    /// The administrator who has placed it.
+    /// The administrator who placed the hold.
     pub created_by: String,
-    /// Time at which it was placed.
+    /// When the hold was placed.
     pub created_at: Timestamp,
 }
 
-/// A message of another archive that belongs in the compliance archive, too.
+/// A message to backfill from another archive into the compliance archive.
 #[derive(Debug)]
 pub struct ComplianceCopy {
     /// The row, with the host as its owner.
     pub row: StoredMessage,
-    /// Subdomain ([`RoomService::subdomain`]) and localpart of its room; `None` if it is of an account.
+    /// The room's subdomain ([`RoomService::subdomain`]) and localpart, or `None` if the message is from an account's
+    /// archive.
     pub room: Option<(String, String)>,
 }
 
 impl Compliance {
-    /// Reads the five columns that start at `first`. They are NULL if the host has never had such an archive.
+    /// Decodes the five columns starting at `first`. They are NULL if the host has never had a compliance archive.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
         Ok(Self {
             since: row.maybe_time(first)?,
@@ -58,8 +59,9 @@ impl Compliance {
 }
 
 impl Hosts {
-    /// Turns the compliance archive of a host on, or changes its settings. All nodes are notified. If it was off,
-    /// `copies_earlier` has it get the messages that other archives have of that time.
+    /// Enables a host's compliance archive or updates its settings, and notifies all nodes.
+    ///
+    /// If the archive was disabled, `backfill` schedules copying that period's messages from the other archives.
     #[crate::boxed]
     pub async fn start_compliance(
         &self,
@@ -91,7 +93,7 @@ impl Hosts {
         self.db.change_host(SET.into(), values).await.map(drop)
     }
 
-    /// Turns the compliance archive of a host off. Its messages and legal holds stay. All nodes are notified.
+    /// Disables a host's compliance archive and notifies all nodes. Existing messages and legal holds are kept.
     #[crate::boxed]
     pub async fn stop_compliance(&self, host: HostId) -> Result<(), StorageError> {
         const STOP: &str = "UPDATE compliance_archives SET since = NULL, \
@@ -101,8 +103,10 @@ impl Hosts {
         self.db.change_host(STOP.into(), values).await.map(drop)
     }
 
-    /// Reads the next messages that the compliance archive lacks: those that the host's users have sent, or received from
-    /// other domains, and those of its rooms. Also returns the position for [`Hosts::mark_copied`]. `None`: all are there.
+    /// Reads the next batch to backfill: messages that the host's users sent or received from other domains, and
+    /// messages in the host's rooms.
+    ///
+    /// Returns the batch and the position to pass to [`Hosts::mark_copied`], or `None` if the backfill is complete.
     #[crate::boxed]
     pub async fn messages_to_copy(
         &self,
@@ -125,7 +129,7 @@ impl Hosts {
             let is_sent = row.int(3)? == LogDirection::Sent.column();
             let sender = match (user.map(|user| format!("{user}@{domain}")), &room) {
                 (Some(user), _) if is_sent || user == peer => user,
-                // The archive of the sender has it.
+                // This message is copied from the sender's archive instead.
                 (Some(_), _) if peer.rsplit('@').next() == Some(domain) => continue,
                 (None, None) => continue,
                 _ => format!("{peer}/{resource}"),
@@ -140,7 +144,7 @@ impl Hosts {
         Ok(Some((copies, position)))
     }
 
-    /// Notes that the messages up to this position of [`Hosts::messages_to_copy`] are in the compliance archive.
+    /// Advances the backfill to a position returned by [`Hosts::messages_to_copy`].
     #[crate::boxed]
     pub async fn mark_copied(&self, host: HostId, position: LogId) -> Result<(), StorageError> {
         const MOVE: &str = "UPDATE compliance_archives SET copy_after = ? WHERE host_id = ? AND copy_after < ?";
@@ -148,8 +152,8 @@ impl Hosts {
         self.db.execute(MOVE, values).await.map(drop)
     }
 
-    /// Records that a user is told of the compliance archive that is on since this time. Returns `false` if the user
-    /// was told before.
+    /// Records that a user has been notified of the compliance archive enabled at `since`. Returns `false` if they had
+    /// already been notified.
     #[crate::boxed]
     pub async fn tell_of_compliance(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
         const LAST: &str = "SELECT since FROM compliance_notices WHERE account_id = ?";
@@ -166,7 +170,7 @@ impl Hosts {
         self.db.execute(SET, args![account, since]).await.map(|_| true)
     }
 
-    /// Reads the legal holds of a host, sorted by address.
+    /// Reads a host's legal holds, sorted by JID.
     #[crate::boxed]
     pub async fn legal_holds(&self, host: HostId) -> Result<Vec<LegalHold>, StorageError> {
         const LIST: &str =
@@ -185,7 +189,7 @@ impl Hosts {
     /// Places a legal hold, or changes its reason.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address is too long.
+    /// [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
     pub async fn place_legal_hold(&self, host: HostId, hold: &LegalHold) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(
@@ -194,7 +198,7 @@ impl Hosts {
             "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE reason = VALUES(reason)",
         );
-        let address = key(StaticText("the address, in bytes,"), &hold.address, MAX_JID_BYTES)?;
+        let address = key(StaticText("the JID, in bytes,"), &hold.address, MAX_JID_BYTES)?;
         let (reason, by) = (hold.reason.as_str(), hold.created_by.as_str());
         let values = args![host.get(), address, reason, by, hold.created_at];
         self.db.execute(SET, values).await.map(drop)
@@ -207,7 +211,7 @@ impl Hosts {
         Ok(self.db.execute(DELETE, args![host.get(), address]).await? > 0)
     }
 
-    /// Deletes these messages of a compliance archive.
+    /// Deletes messages from a host's compliance archive.
     #[crate::boxed]
     pub async fn delete_recorded(&self, host: HostId, messages: &[LogId]) -> Result<(), StorageError> {
         const DELETE: &str = concat!(

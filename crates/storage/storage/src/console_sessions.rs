@@ -1,5 +1,6 @@
-//! Login sessions of the web console. They work on any node. The browser has a random token, and the database stores
-//! only its hash, so a stolen table does not give access.
+//! Admin console sessions, valid on every node.
+//!
+//! The browser holds a random token and the database stores only its hash, so a leaked table grants no access.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +10,14 @@ use jiff::Timestamp;
 use crate::db::{Db, Row, args};
 use crate::{AccountId, RevocationEvent, Role, ServerClock, StorageError};
 
-/// A login session, with the account's current rights.
+/// A console session, with the account's current permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsoleSession {
-    /// The account's id.
+    /// The logged-in account.
     pub account: AccountId,
-    /// The localpart of its JID.
+    /// Localpart of the account's JID.
     pub localpart: String,
-    /// The domain of its JID.
+    /// Domainpart of the account's JID.
     pub domain: String,
     /// The current role.
     pub role: Role,
@@ -28,18 +29,18 @@ pub struct ConsoleSession {
     pub created_at: Timestamp,
     /// Time of the last request.
     pub used_at: Timestamp,
-    /// Time of the last proof of identity (password or second factor).
+    /// When the user last authenticated or re-authenticated with a password or second factor.
     pub proven_at: Timestamp,
     /// `true` if a login requires a second factor.
     pub has_second_factor: bool,
 }
 
-/// A login session in the list of an account's sessions.
+/// Summary of a console session, as shown in an account's session list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsoleLogin {
     /// Hash of the session's token.
     pub token_hash: Vec<u8>,
-    /// IP address of the login.
+    /// The client's IP address at login.
     pub address: String,
     /// Time of the login.
     pub created_at: Timestamp,
@@ -50,17 +51,18 @@ pub struct ConsoleLogin {
 /// A login that awaits its second factor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingConsoleLogin {
-    /// The account's id.
+    /// The account that is logging in.
     pub account: AccountId,
-    /// The localpart of its JID.
+    /// Localpart of the account's JID.
     pub localpart: String,
-    /// The domain of its JID.
+    /// Domainpart of the account's JID.
     pub domain: String,
-    /// The version that the first factor proved. A change would have deleted the pending login.
+    /// Credentials version that the first factor was checked against. Still current, because a change would have
+    /// deleted the pending login.
     pub credentials_version: i64,
 }
 
-/// Lifetime limits of a session.
+/// Idle and absolute session timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionLimits {
     /// Maximum time since the last request.
@@ -69,7 +71,7 @@ pub struct SessionLimits {
     pub absolute: Duration,
 }
 
-/// The sessions of all accounts.
+/// Storage handle for admin console sessions.
 #[derive(Clone)]
 pub struct ConsoleSessions {
     db: Db,
@@ -77,19 +79,18 @@ pub struct ConsoleSessions {
 }
 
 impl ConsoleSessions {
-    /// Maximum number of sessions per account. Above it, the oldest ones are deleted.
+    /// Maximum number of sessions per account. The oldest are evicted to make room.
     pub const MAX_PER_ACCOUNT: i64 = 16;
-    /// Minimum interval between updates of the time of the last request. It saves writes.
+    /// Minimum interval between `used_at` updates, to reduce writes.
     const TOUCH_INTERVAL: Duration = Duration::from_secs(10);
-    /// Timeout for the second factor after a correct password.
+    /// Time allowed for entering the second factor after a correct password.
     const SECOND_FACTOR_TIMEOUT: Duration = Duration::from_mins(5);
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
-    /// Adds a session after a login with this credentials version. Returns `false` if the version is outdated. Also
-    /// deletes expired sessions.
+    /// Creates a session and deletes expired ones. Returns `false` if the login's `credentials_version` is stale.
     #[crate::boxed]
     pub async fn add(
         &self,
@@ -108,6 +109,7 @@ impl ConsoleSessions {
         if tx.lock_credentials(account).await? != Some(credentials_version) {
             return Ok(false);
         }
+
         let used = self.clock.cutoff(limits.idle);
         let created = self.clock.cutoff(limits.absolute);
         tx.execute(EXPIRED, args![used, created]).await?;
@@ -124,7 +126,8 @@ impl ConsoleSessions {
         tx.commit().await.map(|()| true)
     }
 
-    /// Adds a pending login: the password was correct, but the second factor is missing. Otherwise like [`Self::add`].
+    /// Like [`Self::add`], but creates a pending login, which has passed the password check and still needs its second
+    /// factor.
     #[crate::boxed]
     pub async fn wait(
         &self,
@@ -141,6 +144,7 @@ impl ConsoleSessions {
         if tx.lock_credentials(account).await? != Some(credentials_version) {
             return Ok(false);
         }
+
         let expired = self.clock.cutoff(Self::SECOND_FACTOR_TIMEOUT);
         tx.execute(
             "DELETE FROM console_pending_logins WHERE created_at < ?",
@@ -193,7 +197,7 @@ impl ConsoleSessions {
         Ok(removed > 0)
     }
 
-    /// Stores that the user of a session has proved their identity at this time.
+    /// Records when the session's user last re-authenticated.
     #[crate::boxed]
     pub async fn prove(&self, token_hash: &[u8], at: Timestamp) -> Result<(), StorageError> {
         self.db
@@ -205,7 +209,7 @@ impl ConsoleSessions {
             .map(|_| ())
     }
 
-    /// Reads the valid sessions of an account, the newest first.
+    /// Lists an account's unexpired sessions, newest first.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId, limits: SessionLimits) -> Result<Vec<ConsoleLogin>, StorageError> {
         const LIST: &str = "SELECT token_hash, address, created_at, used_at FROM console_sessions \
@@ -236,7 +240,7 @@ impl ConsoleSessions {
         tx.commit().await
     }
 
-    /// Finds a valid session by the hash of its token. The account must still be an administrator.
+    /// Finds an unexpired session by token hash. The account must still be an administrator.
     #[crate::boxed]
     pub async fn find(&self, token_hash: &[u8], limits: SessionLimits) -> Result<Option<ConsoleSession>, StorageError> {
         const FIND: &str = "SELECT s.account_id, a.localpart, h.domain, d.role, d.host_id, o.domain, a.locked, \
@@ -251,7 +255,7 @@ impl ConsoleSessions {
         row.map(|row| ConsoleSession::read(&row, now)).transpose()
     }
 
-    /// Updates the time of the last request.
+    /// Updates the session's last-request time, at most once per `TOUCH_INTERVAL`.
     #[crate::boxed]
     pub async fn touch(&self, token_hash: &[u8], session: &ConsoleSession) -> Result<(), StorageError> {
         let now = self.clock.now();

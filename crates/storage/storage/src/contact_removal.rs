@@ -1,14 +1,15 @@
-//! Rosters of others that name a deleted account. A new account of the same name must not inherit anything from it.
+//! Cancels a deleted account's subscriptions in other users' rosters, so that a new account with the same name inherits
+//! none of them.
 
 use crate::db::args;
 use crate::{AccountId, HostId, Roster, RosterEdit, RosterItem, StorageError, Subscription};
 
-/// Maximum number of rosters in one answer.
+/// Maximum number of rosters returned per query.
 const BATCH_SIZE: i64 = 500;
 
 impl RosterEdit {
-    /// Ends the subscriptions, requests and approvals of a contact whose account is deleted. The entry stays with its
-    /// name and groups, unless the user has never seen it.
+    /// Returns the edit that cancels a deleted contact's subscriptions, pending requests and pre-approvals. The item
+    /// keeps its name and groups, or is removed if it was never visible to the user.
     #[must_use]
     pub fn end_contact(item: Option<&RosterItem>) -> Self {
         match item {
@@ -26,9 +27,10 @@ impl RosterEdit {
 }
 
 impl Roster {
-    /// Reads accounts whose rosters have a subscription, a request or an approval for this address, sorted by id, with
-    /// their bare JIDs. Leaves out the accounts of the host `except`, and those up to `after`. An empty answer is the
-    /// end of the list.
+    /// Reads a page of accounts whose rosters have a subscription, pending request or pre-approval for the given JID.
+    ///
+    /// Returns IDs greater than `after` in ascending order, each with the account's bare JID, and skips the host
+    /// `except`. An empty page marks the end.
     #[crate::boxed]
     pub async fn owners_of_contact(
         &self,
@@ -41,7 +43,7 @@ impl Roster {
                               WHERE i.jid = ? AND i.account_id > ? AND i.removed = 0 AND a.host_id <> ? AND \
                               (i.subscription <> 0 OR i.ask <> 0 OR i.approved <> 0 OR i.pending_in IS NOT NULL) \
                               ORDER BY i.account_id LIMIT ?";
-        // No host has the number 0.
+        // No host has ID 0.
         let except = except.map_or(0, HostId::get);
         let rows = self.db.rows(OWNERS, args![address, after, except, BATCH_SIZE]).await?;
         rows.iter()
@@ -49,9 +51,10 @@ impl Roster {
             .collect()
     }
 
-    /// Ends the subscriptions, requests and approvals that all rosters have for an account which is about to be
-    /// deleted. Leaves out the rosters of the host `except`. A running server has done this before, and has informed
-    /// the users.
+    /// Cancels every subscription, pending request and pre-approval for an account that is about to be deleted,
+    /// skipping rosters on the host `except`.
+    ///
+    /// If the server is running, it will already have done this and notified the affected users.
     #[crate::boxed]
     pub async fn end_contact(&self, address: &str, except: Option<HostId>) -> Result<(), StorageError> {
         let mut after = AccountId::new(0);

@@ -1,38 +1,38 @@
-//! Addresses outside the roster that users have written to, and rooms that they have entered.
+//! Correspondents: JIDs outside the roster that a user has messaged, and rooms that the user has joined.
 
 use std::collections::BTreeSet;
 
 use crate::db::{Db, Sql, args};
 use crate::{AccountId, LogId, StorageError};
 
-/// An address that a user has written to.
+/// A JID that a user has messaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Correspondent {
     /// The user's account.
     pub account: AccountId,
-    /// Bare JID, or the full JID of an occupant of a room.
+    /// A bare JID, or a room occupant's full JID.
     pub jid: String,
-    /// A new ID of the message log. It tells the time.
+    /// A freshly allocated log ID, which serves as the timestamp.
     pub id: LogId,
 }
 
-/// The correspondents of all accounts.
+/// Storage handle for correspondents.
 #[derive(Clone)]
 pub struct Correspondents {
     db: Db,
 }
 
 impl Correspondents {
-    /// Maximum number of correspondents of one account. Above it, the oldest ones are deleted.
+    /// Maximum number of correspondents per account. The oldest are evicted to make room.
     pub const MAX_PER_ACCOUNT: usize = 1000;
-    /// Maximum size of a stored address in bytes.
+    /// Maximum length of a stored JID.
     pub const JID_MAX_BYTES: usize = 512;
 
     pub(crate) fn new(db: Db) -> Self {
         Self { db }
     }
 
-    /// Reads the addresses of an account, the oldest first.
+    /// Lists an account's correspondents, oldest first.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<String>, StorageError> {
         const LIST: &str = "SELECT jid FROM correspondents WHERE account_id = ? ORDER BY written";
@@ -40,8 +40,8 @@ impl Correspondents {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Adds correspondents in one transaction. One that is there already becomes the newest. Those of deleted accounts,
-    /// and addresses above [`Self::JID_MAX_BYTES`], are left out.
+    /// Adds correspondents in one transaction, refreshing the timestamp of any that already exist. Skips deleted
+    /// accounts and JIDs longer than [`Self::JID_MAX_BYTES`].
     #[crate::boxed]
     pub async fn add(&self, correspondents: &[Correspondent]) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
@@ -55,7 +55,7 @@ impl Correspondents {
                                ORDER BY written DESC LIMIT 1 OFFSET ?";
         const TRIM: &str = "DELETE FROM correspondents WHERE account_id = ? AND written <= ?";
         let kept = i64::try_from(Self::MAX_PER_ACCOUNT).unwrap_or(i64::MAX);
-        // All nodes lock accounts in the same order.
+        // Lock accounts in ID order on every node to avoid deadlocks.
         let accounts: BTreeSet<AccountId> = correspondents.iter().map(|new| new.account).collect();
         let mut tx = self.db.begin().await?;
         for account in accounts {

@@ -1,4 +1,4 @@
-//! SCRAM keys of accounts (RFC 5802). The password itself is never stored.
+//! Account credentials, stored as SCRAM keys (RFC 5802). The password itself is never stored.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ pub struct ScramKeys {
 }
 
 impl fmt::Debug for ScramKeys {
-    /// Leaves out keys: they must not reach a log.
+    /// Omits the keys so that they never end up in a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramKeys")
             .field("iterations", &self.iterations)
@@ -46,13 +46,13 @@ impl fmt::Debug for ScramKeys {
 pub(crate) const COLUMNS: usize = 8;
 
 impl Credentials {
-    /// Whether there are no keys at all.
+    /// Returns `true` if no keys are stored for any hash function.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sha1.is_none() && self.sha256.is_none()
     }
 
-    /// Values of the eight credential columns.
+    /// Returns the bind parameters for the eight credential columns.
     pub(crate) fn values(&self) -> [Value<'_>; COLUMNS] {
         let [a, b, c, d] = ScramKeys::values(self.sha1.as_ref());
         let [e, f, g, h] = ScramKeys::values(self.sha256.as_ref());
@@ -94,17 +94,17 @@ impl ScramKeys {
     }
 }
 
-/// Condition for a new password.
+/// Precondition for a password change.
 enum Condition<'a> {
-    /// The credentials still have the version with which this device has logged in.
+    /// The credentials are still at the version that this device logged in with.
     Version(i64, PushDevice<'a>),
-    /// The account has a link for a new password whose token has this hash.
+    /// The account has a password reset link with this token hash.
     Link(&'a [u8]),
 }
 
 impl Accounts {
-    /// Stores the credentials of a new password. This is a [`RevocationEvent::PasswordChanged`].
-    /// Returns `false` if the account does not exist.
+    /// Replaces an account's credentials, triggering [`RevocationEvent::PasswordChanged`]. Returns `false` if the
+    /// account does not exist.
     #[crate::boxed]
     pub async fn change_credentials(&self, account: AccountId, to: &Credentials) -> Result<bool, StorageError> {
         let change = self.replace_credentials(account, None, to);
@@ -112,10 +112,11 @@ impl Accounts {
         Ok(version.is_some())
     }
 
-    /// Stores the new password of a client that has logged in with this version of the credentials, with the same
-    /// effects as [`change_credentials`](Self::change_credentials). Its `device` keeps its push registrations. Returns
-    /// the new version. Returns `None` and changes nothing if the password was changed since that login, or the account
-    /// was deleted.
+    /// Like [`change_credentials`](Self::change_credentials), but on behalf of a client that logged in at credentials
+    /// `version`. The client's `device` keeps its push registrations.
+    ///
+    /// Returns the new version. Returns `None` without making changes if the password has changed since that login or
+    /// the account was deleted.
     #[crate::boxed]
     pub async fn change_own_credentials(
         &self,
@@ -128,9 +129,8 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
-    /// Stores the new password of a person with a link for it, with the same effects as
-    /// [`change_credentials`](Self::change_credentials). Returns `false` and changes nothing if the link does not exist
-    /// any more: it can be used once.
+    /// Like [`change_credentials`](Self::change_credentials), but consumes a single-use password reset link. Returns
+    /// `false` without making changes if the link no longer exists.
     #[crate::boxed]
     pub async fn change_credentials_with_link(
         &self,
@@ -149,7 +149,7 @@ impl Accounts {
         condition: Option<Condition<'_>>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
-        // A new password also lets somebody in whom a source had dropped before it was removed.
+        // Setting a password also re-enables a user who was dropped by a backend that has since been removed.
         const READMIT: &str = "UPDATE accounts SET left_source_at = NULL WHERE id = ?";
         let mut tx = self.db.begin().await?;
         let Some(current) = tx.lock_credentials(account).await? else {
@@ -170,6 +170,7 @@ impl Accounts {
         if !is_met {
             return Ok(None);
         }
+
         if condition.is_none() {
             tx.execute(UNMARK_WEAK, args![account]).await?;
         }
@@ -186,8 +187,8 @@ impl Accounts {
         Ok(next)
     }
 
-    /// Replaces credentials by stronger ones for the same password. Returns `false` and changes nothing if they are no
-    /// longer equal to `from`, because the password was changed in the meantime.
+    /// Replaces credentials with stronger ones for the same password. Returns `false` without making changes if they no
+    /// longer equal `from`, meaning that the password changed concurrently.
     #[crate::boxed]
     pub async fn upgrade_credentials(
         &self,
@@ -216,8 +217,10 @@ impl Accounts {
         Ok(true)
     }
 
-    /// Marks a password as too weak for an administrator. Only [`change_credentials`](Self::change_credentials) clears the
-    /// mark: whoever guessed the password could change it in the other ways.
+    /// Flags a password as too weak for an administrator.
+    ///
+    /// Only [`change_credentials`](Self::change_credentials) clears the flag, because an attacker who guessed the
+    /// password could use the other ways of changing it.
     #[crate::boxed]
     pub async fn mark_weak_password(&self, account: AccountId) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
@@ -228,14 +231,14 @@ impl Accounts {
         tx.commit().await
     }
 
-    /// Whether the account has the mark set by [`mark_weak_password`](Self::mark_weak_password).
+    /// Returns whether [`mark_weak_password`](Self::mark_weak_password) has flagged the account.
     #[crate::boxed]
     pub async fn has_weak_password(&self, account: AccountId) -> Result<bool, StorageError> {
         const FIND: &str = "SELECT account_id FROM weak_passwords WHERE account_id = ?";
         Ok(self.db.row(FIND, args![account]).await?.is_some())
     }
 
-    /// The credentials of an account.
+    /// Reads an account's credentials, or `None` if the account does not exist.
     #[crate::boxed]
     pub async fn credentials(&self, account: AccountId) -> Result<Option<Credentials>, StorageError> {
         let row = self.db.row(CREDENTIALS_OF, args![account]).await?;
@@ -244,8 +247,8 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Locks the account's row until the transaction ends, and returns the version of its credentials. `None` if the
-    /// account does not exist.
+    /// Locks the account's row until the transaction ends. Returns its credentials version, or `None` if the account
+    /// does not exist.
     pub(crate) async fn lock_credentials(&mut self, account: AccountId) -> Result<Option<i64>, StorageError> {
         const LOCK: Sql = Sql::locking("SELECT credentials_version FROM accounts WHERE id = ?");
         let row = self.row(LOCK, args![account]).await?;

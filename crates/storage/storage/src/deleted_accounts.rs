@@ -1,5 +1,7 @@
-//! Names of deleted accounts. Other servers know an account only by its JID: whoever got the name would get its rights in
-//! their rooms, and the trust of its contacts.
+//! Reserves the names of deleted accounts.
+//!
+//! Remote servers identify an account only by its JID, so a new owner of the name would inherit the old account's
+//! privileges in remote rooms and the trust of its contacts.
 
 use std::time::Duration;
 
@@ -13,8 +15,8 @@ use crate::{Account, Accounts, Cutoff, HostId, Lock, Lookalikes, NewAccount, Sto
 const QUARANTINE: Duration = Duration::from_secs(2);
 
 impl Accounts {
-    /// Lists the names of a host's accounts that were deleted after `since`, with that time. The list is sorted, and
-    /// starts after the name `after`. Names that have an account again are left out.
+    /// Lists the localparts and deletion times of a host's accounts that were deleted after `since`, skipping names
+    /// that are in use again. Results are sorted by localpart, and `after` is an exclusive cursor.
     #[crate::boxed]
     pub async fn deleted(
         &self,
@@ -31,8 +33,8 @@ impl Accounts {
         rows.iter().map(|row| Ok((row.text(0)?, row.int(1)?))).collect()
     }
 
-    /// Finds an account that was deleted after `since` and had this name, or one that looks like it if `lookalikes` are
-    /// refused. Returns its name.
+    /// Returns the name of an account deleted after `since` that matches `localpart` exactly or, if `lookalikes` are
+    /// rejected, is confusable with it.
     #[crate::boxed]
     pub async fn find_deleted(
         &self,
@@ -44,7 +46,7 @@ impl Accounts {
         find(&mut Reader::Pool(&self.db), host, localpart, lookalikes, since).await
     }
 
-    /// Lets everybody have the name of a deleted account. Returns `false` if it is not reserved.
+    /// Makes a deleted account's name available again. Returns `false` if it was not reserved.
     #[crate::boxed]
     pub async fn release_name(&self, host: HostId, localpart: &str) -> Result<bool, StorageError> {
         self.wait_for_quarantine(host, &[localpart]).await?;
@@ -66,7 +68,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// Forgets the names of accounts that were deleted before this time. Returns their number.
+    /// Drops the reservations of accounts deleted before the cutoff, and returns how many were dropped.
     #[crate::boxed]
     pub async fn forget_deleted(&self, before: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
@@ -76,7 +78,8 @@ impl Accounts {
 
 const RELEASE: &str = "DELETE FROM deleted_accounts WHERE host_id = ? AND localpart = ?";
 
-/// Reserves the name of an account that is being deleted. One that has only waited for approval is known to nobody.
+/// Reserves the name of an account that is being deleted. Skips accounts that were never approved, since no one else
+/// knows their JID.
 pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: Timestamp) -> Result<(), StorageError> {
     const ADD: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
     if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_until_approval) {
@@ -91,7 +94,7 @@ pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: T
     tx.execute(ADD, args![host, name, look.as_str(), now]).await.map(|_| ())
 }
 
-/// Whether an account that was deleted after `since` keeps the name of a new one reserved.
+/// Returns whether the name of `new` is reserved by an account deleted after `since`.
 pub(crate) async fn is_name_reserved(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
@@ -111,7 +114,7 @@ async fn find(
     const SAME: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
     const ALIKE: &str =
         "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND skeleton = ? AND deleted_at > ? LIMIT 1";
-    // The name itself first: a new version of Unicode can give it another skeleton.
+    // Try an exact match first, because a Unicode update can change a name's skeleton.
     let mut row = reader.row(SAME, args![host.get(), localpart, since]).await?;
     if row.is_none() && lookalikes == Lookalikes::Refused {
         let look = skeleton(localpart);

@@ -1,4 +1,4 @@
-//! Passwords for one device each. People get them after single sign-on, for apps that know only passwords.
+//! Per-device passwords, issued after single sign-on for clients that only support password authentication.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -6,30 +6,30 @@ use jiff::Timestamp;
 use crate::db::{Row, args};
 use crate::{AccountId, Credentials, Devices, StorageError};
 
-/// The password of a device.
+/// A generated password that is valid for one device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DevicePassword {
-    /// As [`Device::client`](crate::Device::client). The server chooses it.
+    /// Server-assigned client ID; see [`Device::client`](crate::Device::client).
     pub client: String,
-    /// SHA-256 of the password, which is random.
+    /// SHA-256 hash of the random password.
     pub hash: Vec<u8>,
-    /// Keys for SCRAM; may be empty.
+    /// SCRAM keys. May be empty.
     pub credentials: Credentials,
-    /// Name of the source at which the user has signed on.
+    /// Name of the authentication backend that the user signed in through.
     pub source: String,
     /// Expiry time, if there is one.
     pub expires_at: Option<Timestamp>,
 }
 
 impl Devices {
-    /// Maximum number of device passwords of an account.
+    /// Maximum number of device passwords per account.
     pub const PASSWORDS_MAX: usize = 40;
 
-    /// Adds a device with its password, for a user who has logged in with this version of the account's credentials.
-    /// Returns `false` and stores nothing if they have changed.
+    /// Adds a device and its password. Returns `false` and stores nothing if the login's `credentials_version` is
+    /// stale.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] above [`Self::PASSWORDS_MAX`].
+    /// [`StorageError::TooLarge`] if the account already has [`Self::PASSWORDS_MAX`] device passwords.
     #[crate::boxed]
     pub async fn add_password(
         &self,
@@ -45,11 +45,11 @@ impl Devices {
         }
         if tx.rows(VALID, args![account, now]).await?.len() >= Self::PASSWORDS_MAX {
             return Err(StorageError::TooLarge {
-                what: StaticText("the list of devices with their own passwords"),
+                what: StaticText("the number of device passwords"),
                 limit: Self::PASSWORDS_MAX,
             });
         }
-        let keys = serde_json::to_string(&password.credentials).expect("keys are numbers");
+        let keys = serde_json::to_string(&password.credentials).expect("SCRAM keys always serialize");
         let (client, hash, source) = (&*password.client, &*password.hash, &*password.source);
         tx.execute(
             ADD,
@@ -69,14 +69,14 @@ impl Devices {
         tx.commit().await.map(|()| true)
     }
 
-    /// Reads the valid device passwords of an account, the oldest first.
+    /// Lists an account's unexpired device passwords, oldest first.
     #[crate::boxed]
     pub async fn passwords(&self, account: AccountId) -> Result<Vec<DevicePassword>, StorageError> {
         let rows = self.db.rows(VALID, args![account, self.clock.now()]).await?;
         rows.iter().map(DevicePassword::read).collect()
     }
 
-    /// Deletes the devices whose passwords have expired, and returns their number.
+    /// Deletes devices whose passwords have expired, and returns how many were deleted.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM devices WHERE password_expires_at <= ?";
@@ -89,9 +89,9 @@ const VALID: &str = "SELECT client, password_hash, password_keys, password_sourc
                      AND (password_expires_at IS NULL OR password_expires_at > ?) ORDER BY id";
 
 impl DevicePassword {
-    /// Beginning of [`Self::client`]. Clients cannot choose such an id.
+    /// Prefix of [`Self::client`]. Clients cannot choose an ID with this prefix.
     pub const CLIENT_PREFIX: &str = "~device-";
-    /// [`Self::source`] of a password that this server has given without a provider. No source has this name.
+    /// Value of [`Self::source`] for a password issued without an identity provider. No backend can have this name.
     pub const OWN_SOURCE: &str = "";
 
     fn read(row: &Row) -> Result<Self, StorageError> {
@@ -99,7 +99,7 @@ impl DevicePassword {
         Ok(Self {
             client: row.text(0)?,
             hash: row.bytes(1)?,
-            credentials: credentials.map_err(|_| StorageError::corrupt("the keys of a device are not valid"))?,
+            credentials: credentials.map_err(|_| StorageError::corrupt("invalid SCRAM keys for a device password"))?,
             source: row.text(3)?,
             expires_at: row.maybe_time(4)?,
         })

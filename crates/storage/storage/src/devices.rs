@@ -11,67 +11,67 @@ use crate::grants::{Extent, Holders};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
 
-/// ID of a device.
+/// Primary key of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct DeviceId(i64);
 
 impl DeviceId {
-    /// Wraps the number of a device.
+    /// Wraps a raw database ID.
     #[must_use]
     pub fn new(number: i64) -> Self {
         Self(number)
     }
 
-    /// The number.
+    /// Returns the raw database ID.
     #[must_use]
     pub fn get(self) -> i64 {
         self.0
     }
 }
 
-/// A client that has logged in.
+/// A client installation that has logged in to an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
-    /// The id.
+    /// Primary key.
     pub id: DeviceId,
-    /// Id that the client keeps, as in its login tokens; empty for clients without one.
+    /// The client's stable ID, as used in its login tokens. Empty if the client has none.
     pub client: String,
-    /// Resource of its last session; empty if it never had one.
+    /// Resource of the most recent session, or empty if the device has never bound one.
     pub resource: String,
-    /// Name or URL of its software.
+    /// Name or URL of the client software.
     pub software: Option<String>,
-    /// Name of the device.
+    /// Human-readable device name.
     pub name: Option<String>,
-    /// Whether it has logged in with the present password.
+    /// Whether the device has logged in with the account's current password.
     pub knows_password: bool,
-    /// Whether it has a valid login token (XEP-0484).
+    /// Whether the device holds a valid login token (XEP-0484).
     pub has_token: bool,
-    /// Whether it has a [password of its own](crate::DevicePassword).
+    /// Whether the device has a [device password](crate::DevicePassword).
     pub has_own_password: bool,
     /// Time of the first login.
     pub first_seen: Timestamp,
-    /// Time of the last login, or of the end of its last session.
+    /// Time of the most recent login or logout.
     pub last_seen: Timestamp,
 }
 
-/// Login of a client, or the end of its session.
+/// A login or logout by a device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceUse {
-    /// As [`Device::client`].
+    /// See [`Device::client`].
     pub client: String,
     /// Resource of the session.
     pub resource: String,
-    /// Name or URL of the software; `None`: as before.
+    /// Name or URL of the client software. `None` keeps the stored value.
     pub software: Option<String>,
-    /// Name of the device; `None`: as before.
+    /// Device name. `None` keeps the stored value.
     pub name: Option<String>,
-    /// Version of the credentials, if the client has logged in with the password.
+    /// Credentials version, if the client logged in with the account password.
     pub credentials_version: Option<i64>,
-    /// Time.
+    /// When the login or logout occurred.
     pub at: Timestamp,
 }
 
-/// The devices of all accounts.
+/// Storage handle for devices.
 #[derive(Clone)]
 pub struct Devices {
     pub(crate) db: Db,
@@ -80,33 +80,34 @@ pub struct Devices {
 }
 
 impl Devices {
-    /// Maximum number of devices per account. Above it, those that were not used for the longest time are deleted.
+    /// Maximum number of devices per account. The least recently used are evicted to make room.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>, logins: LoginCache) -> Self {
         Self { db, clock, logins }
     }
 
-    /// Stores uses of devices, and the devices that are new. Those of deleted accounts are left out.
+    /// Records device activity, creating devices as needed. Skips deleted accounts.
     #[crate::boxed]
     pub async fn record(&self, uses: &[(AccountId, DeviceUse)]) -> Result<(), StorageError> {
-        // Sorted, so that all servers lock rows in the same order.
+        // Merge updates per device, sorted so that all nodes lock rows in the same order.
         let mut latest: BTreeMap<(AccountId, &str), [Value<'_>; 7]> = BTreeMap::new();
         for (account, used) in uses {
-            let client = key(StaticText("the client's id, in bytes,"), &used.client, MAX_PART_BYTES)?;
+            let client = key(StaticText("the client ID, in bytes,"), &used.client, MAX_PART_BYTES)?;
             let values = used.values(*account);
             let known = latest.entry((*account, client)).or_insert(values);
             for (before, value) in known.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {
                 *before = value;
             }
         }
+
         let rows: Vec<_> = latest.into_values().collect();
         let mut result = Ok(());
         for rows in rows.chunks(AT_ONCE) {
             let values = padded(rows);
             let recording = async {
                 match self.db.execute(RECORD, &values).await {
-                    // An account was deleted during the statement, or another server records the same ones.
+                    // Retry once: an account was deleted mid-statement, or a peer is updating the same rows.
                     Err(error) if matches!(error, StorageError::Conflict(_)) || error.is_contention() => {
                         self.db.execute(RECORD, &values).await?
                     }
@@ -115,13 +116,13 @@ impl Devices {
                 let accounts: Vec<_> = rows.iter().map(|row| [row[0]]).collect();
                 self.delete_surplus(&accounts).await
             };
-            // An error of one part must not lose the others.
+            // Keep going after an error so that the remaining chunks are not lost.
             result = result.and(recording.await);
         }
         result
     }
 
-    /// Deletes the devices of these accounts beyond [`Self::MAX_PER_ACCOUNT`].
+    /// Evicts each account's devices in excess of [`Self::MAX_PER_ACCOUNT`].
     async fn delete_surplus(&self, accounts: &[[Value<'_>; 1]]) -> Result<(), StorageError> {
         const FULL: &str = concat!(
             "SELECT account_id FROM devices WHERE account_id IN (",
@@ -145,7 +146,7 @@ impl Devices {
         Ok(())
     }
 
-    /// Reads the account's devices, the last used first. Some may have no access any more.
+    /// Lists an account's devices, most recently used first. Includes devices that no longer have access.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<Device>, StorageError> {
         const LIST: &str = concat!(select!(), " ORDER BY devices.last_seen DESC, devices.id DESC");
@@ -154,8 +155,8 @@ impl Devices {
         rows.iter().map(Device::read).collect()
     }
 
-    /// Adds the clients that hold a token (XEP-0484) but are not recorded, for example because they never bound a
-    /// resource. Doing this here spares every login a statement.
+    /// Creates devices for clients that hold a token (XEP-0484) but were never recorded, for example because they never
+    /// bound a resource. Doing this lazily saves a statement on every login.
     async fn add_token_holders(&self, account: AccountId) -> Result<(), StorageError> {
         const UNLISTED: &str = "SELECT client, MAX(created_at) FROM tokens WHERE account_id = ? AND expires_at > ? \
              AND client NOT IN (SELECT d.client FROM devices d WHERE d.account_id = ?) GROUP BY client";
@@ -173,7 +174,7 @@ impl Devices {
                 .execute(ADD, args![account, client.as_str(), issued_at, issued_at])
                 .await
             {
-                // A conflict means that its login has just been recorded.
+                // A conflict means that the client's login was recorded concurrently.
                 Ok(_) | Err(StorageError::Conflict(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -188,8 +189,10 @@ impl Devices {
         row.as_ref().map(Device::read).transpose()
     }
 
-    /// Deletes the login tokens and the push registrations of a device. A device that knows the password stays in the
-    /// list, because it can log in again. Returns the device as it was; `None` if the account has no such device.
+    /// Revokes a device's login tokens and push registrations. A device that knows the password stays listed, because
+    /// it can log in again.
+    ///
+    /// Returns the device's previous state, or `None` if the account has no such device.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
         self.logins.changing(Some(account), self.end_access(account, id)).await
@@ -215,7 +218,7 @@ impl Devices {
         Ok(Some(device))
     }
 
-    /// Deletes devices that were last used before this time, unless they have their own passwords. Returns their number.
+    /// Deletes devices last used before the cutoff, except those with a device password. Returns how many were deleted.
     #[crate::boxed]
     pub async fn delete_unused(&self, before: Cutoff) -> Result<u64, StorageError> {
         self.db
@@ -227,7 +230,7 @@ impl Devices {
     }
 }
 
-/// Stores `many!` uses. A use may be there twice.
+/// Upserts a `many!` chunk of device activity. Tolerates duplicate rows.
 const RECORD: Sql = Sql::differing(
     concat!(
         "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
@@ -254,7 +257,7 @@ const RECORD: Sql = Sql::differing(
 );
 
 impl DeviceUse {
-    /// Parameters of [`RECORD`].
+    /// Returns one row of bind parameters for [`RECORD`].
     fn values(&self, account: AccountId) -> [Value<'_>; 7] {
         [
             account.into(),
@@ -271,7 +274,7 @@ impl DeviceUse {
 const DELETE: &str = "DELETE FROM devices WHERE id = ?";
 const GET: &str = concat!(select!(), " AND devices.id = ?");
 
-/// Selects an account's devices. The first parameter is the present time.
+/// Selects an account's devices. The first parameter is the current time.
 macro_rules! select {
     () => {
         "SELECT devices.id, devices.client, devices.resource, devices.software, devices.name, \
@@ -285,7 +288,7 @@ macro_rules! select {
 use select;
 
 impl Device {
-    /// Whether the device can log in without asking its user for the password.
+    /// Returns whether the device can log in without prompting for the password.
     #[must_use]
     pub fn has_access(&self) -> bool {
         self.knows_password || self.has_token || self.has_own_password

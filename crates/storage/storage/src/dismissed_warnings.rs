@@ -1,5 +1,5 @@
-//! Warnings that an administrator has dismissed in the console. A warning is known by a hash of its text, so that a
-//! changed one is shown again.
+//! Warnings that administrators have dismissed in the admin console. Each is identified by a hash of its text, so a
+//! warning reappears if it changes.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use i18n::StaticText;
 use crate::db::{Db, args, key};
 use crate::{AccountId, Clock, StorageError};
 
-/// The dismissed warnings of all administrators.
+/// Storage handle for dismissed warnings.
 #[derive(Clone)]
 pub struct DismissedWarnings {
     db: Db,
@@ -19,7 +19,7 @@ pub struct DismissedWarnings {
 const MAX_HASH_BYTES: usize = 64;
 
 impl DismissedWarnings {
-    /// Maximum number of dismissed warnings per account. Above it, the oldest ones are deleted.
+    /// Maximum number of dismissals per account. The oldest are evicted to make room.
     pub const MAX_PER_ACCOUNT: i64 = 200;
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
@@ -34,7 +34,7 @@ impl DismissedWarnings {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Stores that an account has dismissed a warning.
+    /// Records that an account has dismissed a warning.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the hash is too long.

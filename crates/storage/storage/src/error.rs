@@ -1,4 +1,4 @@
-//! Errors of the storage.
+//! The storage error type, and classification of driver errors.
 
 use std::sync::Arc;
 
@@ -9,55 +9,55 @@ use sqlx::postgres::PgDatabaseError;
 
 use crate::SchemaError;
 
-/// Error when reading or writing data.
+/// An error reading or writing stored data.
 ///
-/// Every method that asks the database can fail in these ways, and does not repeat them:
+/// Any method that queries the database can return the following errors, so they are not documented per method:
 ///
-/// | error | when |
+/// | Error | Cause |
 /// |---|---|
-/// | [`Self::Unavailable`] | no answer, no connection, a deadlock. A change may have been committed all the same |
-/// | [`Self::Closed`] | the server stops |
-/// | [`Self::Nul`] | an argument contains U+0000 |
-/// | [`Self::Conflict`] | the account, host or room of a new row has been deleted |
-/// | [`Self::Corrupt`], [`Self::Database`] | damage, or a bug |
+/// | [`Self::Unavailable`] | A timeout, connection failure or deadlock. A write may still have committed. |
+/// | [`Self::Closed`] | The node is shutting down. |
+/// | [`Self::Nul`] | An argument contains U+0000. |
+/// | [`Self::Conflict`] | A new row references a deleted account, host or room. |
+/// | [`Self::Corrupt`], [`Self::Database`] | Data corruption or a bug. |
 ///
-/// A method has a section "Errors" if it has others, such as a limit. What is not found is no error: it is `None`,
-/// `false` or an empty list.
+/// Methods list any other errors, such as exceeded limits, under "Errors". A lookup that finds nothing is not an error,
+/// and returns `None`, `false` or an empty list.
 ///
-/// It is cheap to clone, because one failed commit is reported to many waiting senders.
+/// Cloning is cheap, so that one failed commit can be reported to many waiting senders.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The database URL is not valid, or its hosts refuse it. The text says why.
+    /// The database URL is invalid or was rejected by its endpoints. The message gives the reason.
     Url(Text),
-    /// The connection to the database server cannot be encrypted as the URL demands. The text says what to write there.
+    /// TLS could not be established as the URL requires. The message suggests a change to the URL.
     Encryption(Text),
-    /// Hearth cannot work with the database server's version or settings. The text names the fix.
+    /// The database server's version or settings are unsupported. The message suggests a fix.
     Unsupported(Text),
-    /// The database does not answer, or reports a temporary error. The request can be retried.
+    /// The database is unresponsive or reported a transient error. The request can be retried.
     Unavailable(Cause),
-    /// A row exists already, or a row that it refers to does not exist.
+    /// A row already exists, or references a row that does not.
     Conflict(Cause),
-    /// The database returned data that this program cannot have written.
+    /// The database returned data that Hearth could not have written.
     Corrupt(Cause),
-    /// The tables do not fit this program.
+    /// The schema is incompatible with this version of Hearth.
     Schema(SchemaError),
-    /// The database server has no database with the name in the URL.
+    /// The database named in the URL does not exist.
     NoDatabase(Cause),
-    /// A value is larger than allowed.
+    /// A value exceeds its limit.
     TooLarge {
         /// Name of the value, with its unit.
         what: StaticText,
         /// Largest allowed value.
         limit: usize,
     },
-    /// A text contains U+0000. It is not allowed in addresses and XML, and PostgreSQL cannot store it.
+    /// A string contains U+0000, which is invalid in JIDs and XML and which PostgreSQL cannot store.
     Nul,
-    /// The queue of the message log is full. The sender gets `resource-constraint` and can retry later.
+    /// The message log's write queue is full. The sender gets `resource-constraint` and can retry later.
     Full,
     /// The storage has been closed.
     Closed,
-    /// Any other error from the database. It indicates a bug in this program.
+    /// Any other database error, which indicates a bug in Hearth.
     Database(Cause),
 }
 
@@ -66,34 +66,34 @@ impl Translatable for StorageError {
         match self {
             Self::Url(why) | Self::Encryption(why) | Self::Unsupported(why) => why.clone(),
             Self::Unavailable(why) => text!("the database is not available: {why}", why = reason(why)),
-            Self::Conflict(why) => text!("the database refuses the change: {why}", why = reason(why)),
-            Self::Corrupt(why) => text!("the database is damaged: {why}", why = reason(why)),
+            Self::Conflict(why) => text!("the database rejected the change: {why}", why = reason(why)),
+            Self::Corrupt(why) => text!("the database is corrupt: {why}", why = reason(why)),
             Self::NoDatabase(why) => text!(
                 "{why}: create the database on the database server, or use another name",
                 why = reason(why)
             ),
             Self::Schema(why) => why.text(),
             Self::TooLarge { what, limit } => text!("{what} is too large: the limit is {limit}"),
-            Self::Nul => text!("a text to be stored or looked up contains U+0000"),
+            Self::Nul => text!("a string to be stored or looked up contains U+0000"),
             Self::Full => text!("too many messages are waiting for the database"),
             Self::Closed => text!("the storage is closed"),
-            Self::Database(why) => text!("the database reports: {why}", why = reason(why)),
+            Self::Database(why) => text!("database error: {why}", why = reason(why)),
         }
     }
 }
 
 i18n::impl_display!(StorageError);
 
-/// The underlying error. Clones share it.
+/// A shared handle to the underlying error.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The message of the database or the driver.
+/// Extracts the database's or driver's error message.
 fn reason(cause: &Cause) -> String {
     let Some(sqlx::Error::Database(error)) = cause.downcast_ref::<sqlx::Error>() else {
         return cause.to_string();
     };
     match error.try_downcast_ref::<PgDatabaseError>() {
-        // `Display` adds a line number in the source code of PostgreSQL.
+        // Avoid `Display`, which appends a line number from PostgreSQL's source code.
         Some(error) => error.message().to_owned(),
         None => error.to_string(),
     }
@@ -106,7 +106,7 @@ impl StorageError {
         matches!(self, Self::Unavailable(_) | Self::Full)
     }
 
-    /// The message of the database or the driver, without words of this program around it.
+    /// Returns the database's or driver's error message without Hearth's added context.
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Unavailable(cause) | Self::Database(cause) | Self::NoDatabase(cause) => reason(cause),
@@ -114,18 +114,18 @@ impl StorageError {
         }
     }
 
-    /// Returns `true` if a statement has failed in a way that a retry on another connection makes sense. Returns
-    /// `false` if the database did not answer for a long time.
+    /// Returns `true` if the statement is worth retrying on another connection. Returns `false` for timeouts.
     pub(crate) fn is_broken_connection(&self) -> bool {
         matches!(self, Self::Unavailable(cause) if cause.is::<sqlx::Error>())
     }
 
-    /// Returns `true` if a statement has failed because of another transaction. Its connection works.
+    /// Returns `true` if the statement failed because of another transaction. The connection itself is healthy.
     pub(crate) fn is_contention(&self) -> bool {
         self.is_collision() || self.is_lock_timeout()
     }
 
-    /// Returns `true` if a database server refuses a statement because it is a standby, or outside of its Galera cluster.
+    /// Returns `true` if the database server rejected the statement because it is a standby or is disconnected from its
+    /// Galera cluster.
     pub(crate) fn is_not_primary(&self) -> bool {
         self.temporary_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
@@ -137,12 +137,12 @@ impl StorageError {
     /// Returns `true` if the database rolled back the transaction because of a concurrent one (deadlock or
     /// serialization failure). An immediate retry usually succeeds.
     pub(crate) fn is_collision(&self) -> bool {
-        // SQLSTATEs. MySQL and MariaDB use the same ones.
+        // These SQLSTATEs apply to MySQL and MariaDB as well.
         self.temporary_cause()
             .is_some_and(|error| matches!(error.code().as_deref(), Some("40001" | "40P01")))
     }
 
-    /// Returns `true` if a database server gave up waiting for a lock that another transaction has.
+    /// Returns `true` if the database server timed out waiting for another transaction's lock.
     pub(crate) fn is_lock_timeout(&self) -> bool {
         self.temporary_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
@@ -157,7 +157,7 @@ impl StorageError {
             .is_some_and(|error| error.code().as_deref() == Some("5"))
     }
 
-    /// The answer of the database, if it has reported a temporary error.
+    /// Returns the underlying error if the database itself reported a transient failure.
     fn temporary_cause(&self) -> Option<&dyn DatabaseError> {
         let Self::Unavailable(cause) = self else {
             return None;
@@ -165,22 +165,22 @@ impl StorageError {
         cause.downcast_ref::<sqlx::Error>()?.as_database_error()
     }
 
-    /// Error for a value that cannot be valid.
+    /// Creates the error for invalid stored data.
     pub(crate) fn corrupt(what: impl Into<String>) -> Self {
         Self::Corrupt(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what.into())))
     }
 
-    /// Error for a change that refers to a deleted row.
+    /// Creates the error for a write that references a deleted row.
     pub(crate) fn gone(what: &'static str) -> Self {
         Self::Conflict(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what)))
     }
 
-    /// Error for a database that cannot be used now.
+    /// Creates the error for a temporarily unusable database.
     pub(crate) fn unavailable(why: String) -> Self {
         Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(why)))
     }
 
-    /// Error for a database that did not answer in time.
+    /// Creates the error for a database that did not respond in time.
     #[must_use]
     pub fn timed_out(what: &'static str) -> Self {
         Self::unavailable(what.to_owned())

@@ -1,6 +1,7 @@
-//! The last failed login of each account, and the number of failures in the last hour.
+//! Tracks each account's most recent failed login and its failure count over the last hour.
 //!
-//! Failures are counted in time slots of ten minutes. So an account has at most six rows, however often somebody tries.
+//! Failures are aggregated into ten-minute slots, so an account has at most six rows regardless of the number of
+//! attempts.
 
 use std::time::Duration;
 
@@ -11,17 +12,17 @@ use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
 
-/// Failures are counted for each of these.
+/// The time slots into which failures are aggregated.
 const SLOTS: Slots = Slots(Duration::from_mins(10));
-/// Number of time slots that count as the last hour, the current one included.
+/// Number of slots that make up the last hour, including the current one.
 const LAST_HOUR: i64 = 6;
 
-/// A failed login to an account.
+/// A failed login attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedLogin {
-    /// Time.
+    /// When the attempt was made.
     pub at: Timestamp,
-    /// Reason.
+    /// The cause of the failure.
     pub reason: LoginFailure,
     /// IP address of the client.
     pub address: String,
@@ -29,14 +30,15 @@ pub struct FailedLogin {
     pub client: Option<String>,
 }
 
-/// Reason why a login failed.
+/// The reason a login failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoginFailure {
     /// The password was wrong.
     WrongPassword,
-    /// There is no such account. This reason is only in the log.
+    /// The account does not exist. This reason is logged but never stored.
     NoAccount,
-    /// The account has no key for the mechanism. Its password was imported from a server with other mechanisms.
+    /// The account has no key for the mechanism, because its password was imported from a server that used different
+    /// mechanisms.
     NoKey,
     /// The account has no password.
     NoPassword,
@@ -46,21 +48,21 @@ pub enum LoginFailure {
     NotApproved,
     /// The client used a mechanism that was not offered.
     Mechanism,
-    /// There were too many failed logins from the client's address.
+    /// There were too many failed logins from the client's IP address.
     Blocked,
-    /// The source of accounts no longer has the account.
+    /// The account no longer exists in its authentication backend.
     NotInSource,
-    /// The account is disabled at its source.
+    /// The account is disabled in its authentication backend.
     DisabledInSource,
-    /// The source of accounts did not answer.
+    /// The authentication backend did not respond.
     SourceUnavailable,
-    /// The token of an issuer is not valid.
+    /// A token from an external issuer was invalid.
     BadToken,
-    /// A reason that only a newer version knows.
+    /// An unrecognized reason written by a newer version.
     Unknown,
 }
 
-/// The failed logins of all accounts.
+/// Storage handle for failed logins.
 #[derive(Clone)]
 pub struct FailedLogins {
     db: Db,
@@ -71,7 +73,7 @@ impl FailedLogins {
         Self { db }
     }
 
-    /// Stores the last one of `count` new failures at an account.
+    /// Records `count` new failures for an account, of which `last` is the most recent.
     ///
     /// # Errors
     /// [`StorageError::Conflict`] if the account does not exist.
@@ -103,8 +105,8 @@ impl FailedLogins {
         Ok(())
     }
 
-    /// Reads the last failed login to an account, and the number of failures in the hour before `now`.
-    /// That hour may begin up to ten minutes later.
+    /// Reads an account's most recent failed login and its failure count in the hour before `now`. Slot rounding may
+    /// shorten that window by up to ten minutes.
     #[crate::boxed]
     pub async fn last(&self, account: AccountId, now: Timestamp) -> Result<Option<(FailedLogin, u64)>, StorageError> {
         const LAST: &str = "SELECT failed_at, reason, address, client, slot, failures FROM failed_logins \
@@ -120,15 +122,15 @@ impl FailedLogins {
         Ok(Some((FailedLogin::read(last)?, u64::try_from(count).unwrap_or(0))))
     }
 
-    /// Counts the failures at all accounts, or at those of one host, in the hour before `now`.
-    /// That hour may begin up to ten minutes later.
+    /// Counts failures in the hour before `now`, server-wide or on one host. Slot rounding may shorten that window by
+    /// up to ten minutes.
     #[crate::boxed]
     pub async fn count_last_hour(&self, host: Option<HostId>, now: Timestamp) -> Result<u64, StorageError> {
         const OF_ALL: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(failures), 0) AS bigint) FROM failed_logins WHERE slot > ?",
             "SELECT CAST(COALESCE(SUM(failures), 0) AS SIGNED) FROM failed_logins WHERE slot > ?",
         );
-        // Without `+ 0`, SQLite would begin with all accounts of the host.
+        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
         const OF_HOST: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS bigint) FROM failed_logins f \
              JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",
@@ -172,7 +174,7 @@ impl LoginFailure {
         (Self::BadToken, "bad-token"),
     ];
 
-    /// The word in the database.
+    /// Returns the name stored in the database.
     fn word(self) -> &'static str {
         let found = Self::WORDS.iter().find(|(reason, _)| *reason == self);
         found.map_or("unknown", |(_, word)| word)
@@ -188,19 +190,20 @@ impl Translatable for LoginFailure {
     fn text(&self) -> Text {
         match self {
             Self::WrongPassword => text!("wrong password"),
-            Self::NoAccount => text!("there is no such account"),
+            Self::NoAccount => text!("no such account"),
             Self::NoKey => text!("no key for this login mechanism: set the password again"),
             Self::NoPassword => text!("the account has no password"),
             Self::Locked => text!("the account is locked"),
             Self::NotApproved => text!("the account is waiting for approval"),
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
-            Self::Blocked => text!("too many failed logins from this address"),
+            Self::Blocked => text!("too many failed logins from this IP address"),
             Self::NotInSource => {
-                text!("the account no longer exists in its source, or needs relinking: see `hearth auth-backend show`")
+                text!("the account no longer exists in its authentication backend, or needs relinking: see `hearth \
+                     auth-backend show`")
             }
-            Self::DisabledInSource => text!("the account is disabled at its source"),
-            Self::SourceUnavailable => text!("the source of accounts did not answer"),
-            Self::BadToken => text!("the token of the issuer is not valid"),
+            Self::DisabledInSource => text!("the account is disabled in its authentication backend"),
+            Self::SourceUnavailable => text!("the authentication backend did not respond"),
+            Self::BadToken => text!("the issuer's token is invalid"),
             Self::Unknown => text!("unknown"),
         }
     }

@@ -1,4 +1,4 @@
-//! The database of another program, read with queries that an operator has written, or table by table.
+//! Read-only access to an external application's database, through operator-supplied queries or whole-table reads.
 
 mod tables;
 
@@ -18,22 +18,23 @@ pub use tables::TableReader;
 use crate::db::{Endpoint, encryption};
 use crate::options::Target;
 
-/// Connections that stay open between queries.
+/// Maximum number of idle connections kept open.
 const IDLE_MAX: usize = 4;
 /// Maximum size of a value in bytes.
 const VALUE_BYTES_MAX: usize = 4096;
-/// Timeout for connecting to one host.
+/// Connect timeout per endpoint.
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// A PostgreSQL, MySQL or SQLite database that is only read. The caller limits the number and the time of queries.
+/// An external PostgreSQL, MySQL or SQLite database, opened read-only. The caller is responsible for concurrency limits
+/// and query timeouts.
 pub struct ForeignDatabase {
     url: String,
     target: Target,
-    /// A query takes its connection out. So one that is cancelled closes it.
+    /// Idle connections. A query takes ownership of one, so canceling the query closes its connection.
     idle: Mutex<Vec<Connection>>,
 }
 
-/// Names and values of the columns of a row. NULL is empty, and a Boolean is `0` or `1`.
+/// A row as `(column name, value)` pairs. NULL becomes an empty string, and Booleans become `0` or `1`.
 pub type ForeignRow = Vec<(String, String)>;
 
 enum Connection {
@@ -43,10 +44,11 @@ enum Connection {
 }
 
 impl ForeignDatabase {
-    /// Checks a URL like that of Hearth's own database. It does not connect yet. `password` may be empty.
+    /// Parses `url`, which has the same syntax as Hearth's own database URL, without connecting. `password` may be
+    /// empty.
     ///
     /// # Errors
-    /// If the URL is not valid.
+    /// Fails if the URL is invalid.
     pub fn new(url: &str, password: &str) -> Result<Self, Text> {
         let mut target = url.parse::<Target>().map_err(|error| error.text())?;
         if let Target::Servers(endpoints) = &mut target
@@ -66,7 +68,7 @@ impl ForeignDatabase {
         })
     }
 
-    /// The file that a URL names, if it is a valid SQLite URL.
+    /// Returns the file path if `url` is a valid SQLite file URL.
     #[must_use]
     pub fn sqlite_file(url: &str) -> Option<PathBuf> {
         match url.parse::<Target>().ok()? {
@@ -75,20 +77,20 @@ impl ForeignDatabase {
         }
     }
 
-    /// Runs a query, and returns at most `max` rows. Each `?` outside of quotes stands for `value`, which is sent as a
-    /// parameter.
+    /// Runs a query and returns at most `max` rows. `value` is bound as a parameter to every unquoted `?`.
     ///
     /// # Errors
-    /// If the database does not answer or refuses the query, or a value is too large or neither text nor a number.
+    /// Fails if the database is unavailable or rejects the query, or if a result value is too large or is neither a
+    /// string nor a number.
     #[crate::boxed]
     pub async fn rows(&self, sql: &str, value: &str, max: usize) -> Result<Vec<ForeignRow>, Text> {
         if matches!(self.target, Target::SqliteFile(_)) && may_reach_other_files(sql) {
             return Err(text!(
-                "a query for SQLite cannot contain the words ATTACH, VACUUM or PRAGMA"
+                "an SQLite query must not contain the keywords ATTACH, VACUUM or PRAGMA"
             ));
         }
         let idle = self.idle.lock().pop();
-        // The database may have closed a connection that was not used. Then a new one works.
+        // The database may have closed the idle connection, so fall back to a new one on error.
         if let Some(connection) = idle
             && let Ok(rows) = self.query(connection, sql, value, max).await
         {
@@ -116,7 +118,8 @@ impl ForeignDatabase {
         let rows = match &mut connection {
             Connection::Sqlite(connection) => run!(connection, "?", count),
             Connection::Postgres(connection) => {
-                // A pooler passes a transaction to one session. A setting of the session would reach other programs.
+                // Use a read-only transaction, because a session setting would leak through a pooler to other
+                // applications.
                 connection.execute("BEGIN READ ONLY").await.map_err(failed)?;
                 let reading = &mut *connection;
                 let rows = run!(reading, "$1", count.min(1));
@@ -126,11 +129,11 @@ impl ForeignDatabase {
                 rows
             }
             Connection::Mysql(connection) if value.is_ascii() => run!(connection, "?", count),
-            // By default, MySQL finds `ann` for `änn`.
+            // Force a binary comparison, because MySQL's default collation matches `änn` with `ann`.
             Connection::Mysql(connection) => run!(connection, "(CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin)", count),
         };
         let mut idle = self.idle.lock();
-        // Otherwise it has rows that were not read.
+        // If the row limit was reached, the connection may have unread rows and cannot be reused.
         if rows.len() < max && idle.len() < IDLE_MAX {
             idle.push(connection);
         }
@@ -156,7 +159,8 @@ impl ForeignDatabase {
     }
 }
 
-/// Even a read-only SQLite connection reads other files with `ATTACH`, and writes them with `VACUUM INTO`.
+/// Returns whether `sql` might access other files. Even a read-only SQLite connection can read them with `ATTACH` and
+/// write them with `VACUUM INTO`.
 ///
 /// Keywords cannot be escaped or split. Matching them inside quotes and comments too avoids having to agree with
 /// SQLite's parser on where a statement starts.
@@ -166,10 +170,10 @@ fn may_reach_other_files(sql: &str) -> bool {
         .any(|word| matches!(word, "ATTACH" | "VACUUM" | "PRAGMA"))
 }
 
-/// Opens a file read-only. Hearth's database is recognised by its tables, which also covers links and copies.
+/// Opens a file read-only, rejecting Hearth's own database. Detecting it by its tables also catches links and copies.
 async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
     const OWN_TABLES: &str = "SELECT 1 FROM sqlite_master WHERE name IN ('message_log', 'console_pending_logins')";
-    let unreadable = |error: sqlx::Error| text!("{file} cannot be read: {error}", file = path.display());
+    let unreadable = |error: sqlx::Error| text!("failed to read {file}: {error}", file = path.display());
     let options = SqliteConnectOptions::new().filename(path).read_only(true);
     let mut connection = options
         .disable_statement_logging()
@@ -187,8 +191,8 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
     match endpoint {
         Endpoint::Postgres { options, .. } => options.connect().await.map(Connection::Postgres),
         Endpoint::Mysql(options) => {
-            // Without autocommit, a reused connection would keep seeing old passwords. An import needs all rows of one
-            // snapshot. `sql_mode` stays, because the operator's queries are written for it.
+            // Without autocommit, a reused connection would keep seeing stale passwords. An import needs all rows from
+            // a single snapshot. `sql_mode` is left unchanged, because the operator's queries are written for it.
             const SESSION: &str = "SET SESSION autocommit = 1, sql_big_selects = 1, \
                                    sql_select_limit = 18446744073709551615; \
                                    SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY";
@@ -199,7 +203,7 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
     }
 }
 
-/// The parts of a query around its parameters.
+/// Splits `sql` at each unquoted `?`.
 fn between_parameters(sql: &str) -> Vec<&str> {
     let mut quote = None;
     let is_parameter = |character: char| {
@@ -226,7 +230,7 @@ async fn collect<R: AnyRow>(
             let value = row
                 .text(column.ordinal())
                 .filter(|value| value.len() <= VALUE_BYTES_MAX);
-            let value = value.ok_or_else(|| text!("the column {name} must be a short text or a number"))?;
+            let value = value.ok_or_else(|| text!("column {name} must be a short string or a number"))?;
             Ok((name.to_lowercase(), value))
         };
         all.push(row.columns().iter().map(column).collect::<Result<_, Text>>()?);
@@ -234,7 +238,7 @@ async fn collect<R: AnyRow>(
     Ok(all)
 }
 
-/// A row whose types are not known before.
+/// A row whose column types are only known at runtime.
 trait AnyRow: sqlx::Row {
     fn text(&self, column: usize) -> Option<String>;
 }

@@ -1,16 +1,16 @@
-//! Messages of the server that each user gets once.
+//! Tracks server messages that each user receives only once: the message of the day and the welcome message.
 
 use crate::db::args;
 use crate::{AccountId, Accounts, StorageError};
 
 impl Accounts {
-    /// Records that a user gets the message of the day with this number, which is not 0. Returns `false` if the user
-    /// has it already.
+    /// Marks the message of the day with the given nonzero `number` as sent to an account. Returns `false` if it was
+    /// already sent.
     #[crate::boxed]
     pub async fn greet(&self, account: AccountId, number: i64) -> Result<bool, StorageError> {
         const LAST: &str = "SELECT greeting FROM accounts WHERE id = ?";
         const SET: &str = "UPDATE accounts SET greeting = ? WHERE id = ? AND greeting <> ?";
-        // Most users have it. Reading does not wait for other changes.
+        // Check first: most users already have the message, and a read does not wait for other writers.
         let last = self.db.row(LAST, args![account]).await?;
         let last = last.map(|row| row.int(0)).transpose()?;
         if last.is_none_or(|last| last == number) {
@@ -19,8 +19,8 @@ impl Accounts {
         Ok(self.db.execute(SET, args![number, account, number]).await? > 0)
     }
 
-    /// Records that a new user gets the welcome message. Returns `false` if the user has it already, or has been online
-    /// before.
+    /// Marks the welcome message as sent to an account. Returns `false` if it was already sent or the user has been
+    /// online before.
     #[crate::boxed]
     pub async fn welcome(&self, account: AccountId) -> Result<bool, StorageError> {
         const IS_NEW: &str = "SELECT 1 FROM accounts WHERE id = ? AND welcomed = 0 AND last_logout IS NULL";

@@ -1,6 +1,6 @@
-//! Diagnostics of the database for operators, as seen from this node.
+//! Database diagnostics for operators, as seen from this node.
 //!
-//! Each query has its own timeout. If one fails, the others still return their results.
+//! Each query has its own timeout, so one failure does not prevent the others from reporting.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,35 +15,35 @@ use crate::{Clock, DatabaseKind, Options, StorageError, SystemClock};
 
 /// Timeout for each query.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of rows that are counted in a table, if the database has no estimate.
+/// Cap on the rows counted per table when the database provides no estimate.
 pub const COUNTED_ROWS_MAX: u64 = 100_000;
 
-/// State of the database. A value that could not be read is an error with the reason.
+/// A database health report. Values that could not be read hold an error message instead.
 #[derive(Debug, Clone)]
 pub struct Health {
     /// Version of the database server.
     pub version: Known<String>,
-    /// Connection pools of this node.
+    /// This node's connection pools.
     pub pools: Vec<PoolUsage>,
-    /// Queue of messages to be written to the log.
+    /// The message log's write queue.
     pub queue: QueueUsage,
     /// Size of the database, in bytes.
     pub bytes: Known<u64>,
-    /// Path of SQLite's file, its size and that of its write-ahead log, in bytes. `None` if there is no file.
+    /// SQLite's file path, file size and WAL size, in bytes. `None` if there is no database file.
     pub files: Option<(PathBuf, Known<u64>, Known<u64>)>,
     /// Tables, sorted by name.
     pub tables: Known<Vec<TableUsage>>,
     /// Applied migrations.
     pub migrations: Known<Vec<Applied>>,
-    /// Duration from which a statement counts as slow, in milliseconds.
+    /// Threshold at which a statement counts as slow.
     pub slow_millis: u64,
-    /// Slow statements since this node started, the longest duration first.
+    /// Slow statements since this node started, slowest first.
     pub slow: Vec<SlowStatement>,
-    /// Facts about a database that nodes can share; `None` for SQLite.
+    /// Status of the database server, or `None` for SQLite.
     pub shared: Option<Shared>,
 }
 
-/// A value, or the reason why it could not be read.
+/// A measured value, or the error message if it could not be read.
 pub type Known<T> = Result<T, String>;
 
 /// Usage of a connection pool.
@@ -55,7 +55,7 @@ pub struct PoolUsage {
     pub open: u64,
     /// Open connections that are not in use.
     pub idle: u64,
-    /// Statements that wait for a connection.
+    /// Statements waiting for a connection.
     pub waiting: u64,
     /// Maximum number of connections.
     pub max: u64,
@@ -68,20 +68,20 @@ pub struct TableUsage {
     pub name: String,
     /// Number of rows: the database's estimate, or a count up to [`COUNTED_ROWS_MAX`] + 1.
     pub rows: u64,
-    /// Size with indexes, in bytes; `None` if the database does not report it.
+    /// Size in bytes, including indexes. `None` if the database does not report it.
     pub bytes: Option<u64>,
 }
 
-/// Facts about a database that nodes can share.
+/// Status of a database server, which several nodes may share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shared {
-    /// Address of the host in use, if the URL has several.
+    /// The active endpoint as `host:port`, if the URL lists more than one.
     pub primary: Option<String>,
     /// Maximum number of connections that the database accepts from all clients.
     pub connections_max: Known<u64>,
-    /// Open connections, as far as the database user may see them.
+    /// Open connections that are visible to Hearth's database user.
     pub connections: Known<u64>,
-    /// Maximum number of connections of this node.
+    /// This node's connection limit.
     pub connections_ours: u64,
     /// `true` if the database is read-only, for example a standby.
     pub is_read_only: Known<bool>,
@@ -89,7 +89,7 @@ pub struct Shared {
     pub clock_ahead_millis: Known<i64>,
 }
 
-/// Reads the state of the database.
+/// Storage handle for database health checks.
 #[derive(Clone)]
 pub struct Diagnostics {
     db: Db,
@@ -110,15 +110,15 @@ impl Diagnostics {
         }
     }
 
-    /// Sets the duration from which a statement counts as slow.
+    /// Sets the threshold at which a statement counts as slow.
     pub fn set_slow_millis(&self, millis: u64) {
         self.db.stats.set_slow_millis(millis);
     }
 
-    /// Reads the current state.
+    /// Runs all checks concurrently and returns the report.
     #[crate::boxed]
     pub async fn run(&self) -> Health {
-        // On a slow database, the many statements of this report would push all others out of the list.
+        // Capture the list first. On a slow database, this report's own queries would evict all other entries.
         let slow = self.db.stats.slow();
         let (version, bytes, tables, migrations, shared) = tokio::join!(
             with_timeout(self.version()),
@@ -141,13 +141,14 @@ impl Diagnostics {
         }
     }
 
-    /// State of the queue of the message log. Does not ask the database.
+    /// Returns the state of the message log's write queue, without querying the database.
     #[must_use]
     pub fn queue(&self) -> QueueUsage {
         self.log.queue_usage()
     }
 
-    /// Usage of the general pool, then of the one for the cluster, which SQLite does not have. Does not ask the database.
+    /// Returns the usage of the general pool followed by the cluster pool, which SQLite lacks. Does not query the
+    /// database.
     #[must_use]
     pub fn pools(&self) -> Vec<PoolUsage> {
         let usage = |purpose, db: &Db| {
@@ -162,27 +163,27 @@ impl Diagnostics {
             }
         };
         match self.db.kind() {
-            DatabaseKind::Sqlite => vec![usage(StaticText("everything"), &self.db)],
+            DatabaseKind::Sqlite => vec![usage(StaticText("all queries"), &self.db)],
             _ => vec![
-                usage(StaticText("everything but the cluster"), &self.db),
-                usage(StaticText("the cluster"), &self.reserved),
+                usage(StaticText("general queries"), &self.db),
+                usage(StaticText("cluster coordination"), &self.reserved),
             ],
         }
     }
 
-    /// Reason why a database server has not stored this server's last heartbeat. It may still answer queries.
+    /// Returns the error if this node's last heartbeat could not be written. The database may still be serving reads.
     #[must_use]
     pub fn write_error(&self) -> Option<StorageError> {
         self.db.primary()?.write_error()
     }
 
-    /// Risks for a failover, as this server has found them in the last ten seconds. Does not ask the database.
+    /// Returns the failover risks that this node detected within the last ten seconds, without querying the database.
     #[must_use]
     pub fn failover_risks(&self) -> Vec<FailoverRisk> {
         self.db.primary().map(Primary::risks).unwrap_or_default()
     }
 
-    /// Time at which a server has last found that the database had lost commits in a failover.
+    /// Returns when any node last detected that a database failover had lost commits.
     #[crate::boxed]
     pub async fn lost_commits_at(&self) -> Result<Option<jiff::Timestamp>, StorageError> {
         let row = self
@@ -244,7 +245,7 @@ impl Diagnostics {
             .collect()
     }
 
-    /// Counts the rows of all tables, up to a limit. SQLite has no estimates.
+    /// Counts each table's rows up to a cap, because SQLite provides no estimates.
     async fn count_tables(&self) -> Result<Vec<TableUsage>, StorageError> {
         let mut tables = Vec::new();
         for table in TABLES {
@@ -293,11 +294,11 @@ impl Diagnostics {
     }
 }
 
-/// Runs a query with a timeout, and turns an error into text.
+/// Runs a query with a timeout, converting any error to its message.
 async fn with_timeout<T>(work: impl Future<Output = Result<T, StorageError>>) -> Known<T> {
     match tokio::time::timeout(TIMEOUT, work).await {
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} seconds", TIMEOUT.as_secs())),
+        Err(_) => Err(format!("no response within {} seconds", TIMEOUT.as_secs())),
     }
 }
 
@@ -305,7 +306,7 @@ fn count(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// Path and size of SQLite's file, and the size of its write-ahead log.
+/// Returns the SQLite file's path and size, and the size of its WAL.
 fn files(file: &Path) -> (PathBuf, Known<u64>, Known<u64>) {
     let size = |path: &Path| match std::fs::metadata(path) {
         Ok(metadata) => Ok(metadata.len()),

@@ -1,5 +1,6 @@
-//! Messages of strangers that are held until their recipient releases them. They are not in the message log, so no
-//! replay, archive or export has them.
+//! Messages from strangers, held until the recipient releases them.
+//!
+//! Held messages are stored outside the message log, so they are never replayed, archived or exported.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,50 +11,50 @@ use jiff::Timestamp;
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
 use crate::{AccountId, LogId, ServerClock, StorageError};
 
-/// Days after which a held message is deleted.
+/// Retention period for held messages, in days.
 pub const HELD_DAYS: u32 = 30;
-/// Time after which the lock of a release ends. Its node has probably failed.
+/// Time after which a release's lock expires, on the assumption that its node has failed.
 const LOCK_TIME: Duration = Duration::from_mins(5);
 
-/// The held messages of all accounts. Callers limit their number for each account.
+/// Storage handle for held messages. Callers enforce the per-account quotas.
 #[derive(Clone)]
 pub struct HeldMessages {
     db: Db,
     clock: Arc<ServerClock>,
 }
 
-/// A held message.
+/// A message awaiting release by its recipient.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldMessage {
-    /// The id, which has the time of its arrival.
+    /// Log ID, which encodes the arrival time.
     pub id: LogId,
     /// The stanza as XML.
     pub stanza: Vec<u8>,
 }
 
-/// The sender of a message, for the quotas.
+/// A message's sender, as needed for quota accounting.
 #[derive(Debug, Clone, Copy)]
 pub struct HeldFrom<'a> {
-    /// Bare JID.
+    /// The sender's bare JID.
     pub peer: &'a str,
-    /// Account or registrable domain that answers for it.
+    /// The account or registrable domain that is accountable for the sender.
     pub origin: &'a str,
-    /// Whether it is on another server.
+    /// Whether the sender is on a remote server.
     pub is_remote: bool,
 }
 
-/// A sender with held messages for one account.
+/// Summary of the messages that one account is holding from one sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldSender {
-    /// Bare JID.
+    /// The sender's bare JID.
     pub peer: String,
     /// Number of messages.
     pub messages: u64,
-    /// Time of the last one.
+    /// Arrival time of the most recent message.
     pub last_at: Timestamp,
 }
 
-/// Selects the cost of an account's messages, by how near their senders are to one sender.
+/// Sums the cost of an account's messages, grouped by the narrowest quota scope that they share with a given sender.
 macro_rules! usage {
     ($integer:literal) => {
         concat!(
@@ -71,8 +72,8 @@ impl HeldMessages {
         Self { db, clock }
     }
 
-    /// Cost of the account's messages, in bytes: those of the sender, of its origin, of all senders that are remote or
-    /// local like it, and of all senders.
+    /// Returns the cost in bytes of an account's held messages in four nested scopes: this sender, its origin, its
+    /// class (local or remote), and all senders.
     #[crate::boxed]
     pub async fn usage(&self, account: AccountId, from: &HeldFrom<'_>) -> Result<[u64; 4], StorageError> {
         const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
@@ -87,10 +88,10 @@ impl HeldMessages {
         Ok(usage)
     }
 
-    /// Stores a message that counts as `cost` bytes.
+    /// Stores a message, charging `cost` bytes against the quotas.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the sender's address is too long.
+    /// [`StorageError::TooLarge`] if the sender's JID is too long.
     #[crate::boxed]
     pub async fn add(
         &self,
@@ -105,9 +106,9 @@ impl HeldMessages {
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
              VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
-        let peer = key(StaticText("the address, in bytes,"), from.peer, MAX_JID_BYTES)?;
+        let peer = key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
         let (cost, stanza) = (i64::try_from(cost).unwrap_or(i64::MAX), message.stanza.as_slice());
-        // The time of the last notice must outlast the messages that it told of.
+        // Carry the last notification time forward, so that it survives the deletion of the messages it announced.
         let noticed_at = -self.notices(account).await?.1;
         let values = args![
             message.id,
@@ -122,7 +123,7 @@ impl HeldMessages {
         self.db.execute(ADD, values).await.map(|_| ())
     }
 
-    /// Lists the senders of the account's messages, the latest first.
+    /// Lists the senders of an account's held messages, most recent first.
     #[crate::boxed]
     pub async fn senders(&self, account: AccountId) -> Result<Vec<HeldSender>, StorageError> {
         const SENDERS: &str =
@@ -137,7 +138,7 @@ impl HeldMessages {
         self.db.rows(SENDERS, args![account]).await?.iter().map(read).collect()
     }
 
-    /// Reads the messages of one sender, the oldest first.
+    /// Reads the held messages from one sender, oldest first.
     #[crate::boxed]
     pub async fn read(&self, account: AccountId, peer: &str) -> Result<Vec<HeldMessage>, StorageError> {
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND peer = ? ORDER BY id";
@@ -145,8 +146,10 @@ impl HeldMessages {
         rows.iter().map(HeldMessage::read).collect()
     }
 
-    /// Locks the messages of one sender, or of all, for the release with the new id `release`. Returns them, the oldest
-    /// first. No other release gets them before [`HeldMessages::end_lock`].
+    /// Locks the messages from `peer` (or from all senders) for release, and returns them oldest first.
+    ///
+    /// `release` must be a fresh log ID. No other release can claim the messages until [`HeldMessages::end_lock`] is
+    /// called or the lock expires.
     #[crate::boxed]
     pub async fn lock(
         &self,
@@ -164,7 +167,7 @@ impl HeldMessages {
         rows.iter().map(HeldMessage::read).collect()
     }
 
-    /// Deletes the messages of a release. Those in `kept` are held as before.
+    /// Completes a release by deleting its messages, except those in `kept`, which are unlocked and stay held.
     #[crate::boxed]
     pub async fn end_lock(&self, account: AccountId, release: LogId, kept: &[LogId]) -> Result<(), StorageError> {
         const KEEP: &str = "UPDATE held_messages SET claim = 0 WHERE id = ? AND claim = ?";
@@ -177,7 +180,7 @@ impl HeldMessages {
         tx.commit().await
     }
 
-    /// Deletes the messages of one sender, or of all. Returns their number.
+    /// Deletes the messages from `peer` (or from all senders), and returns how many were deleted.
     #[crate::boxed]
     pub async fn discard(&self, account: AccountId, peer: Option<&str>) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND (? = 1 OR peer = ?)";
@@ -185,8 +188,11 @@ impl HeldMessages {
         self.db.execute(DELETE, values).await
     }
 
-    /// Returns whether the user is to be told of new messages now, and records that. This is so for only one caller, and
-    /// not within `pause` after the last notice, unless no message was held at some time since.
+    /// Returns whether the caller should notify the user of new held messages, and if so records the notification. If
+    /// calls race, only one returns `true`.
+    ///
+    /// Notifications are at least `min_interval` apart, unless the account had no held messages at some point in
+    /// between.
     #[crate::boxed]
     pub async fn take_notice(&self, account: AccountId, pause: Duration) -> Result<bool, StorageError> {
         const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at <= 0";
@@ -195,8 +201,8 @@ impl HeldMessages {
         Ok(has_new && crate::time(last_at) <= now - pause && self.db.execute(RECORD, args![now, account]).await? > 0)
     }
 
-    /// Whether the user was not told of some message yet, and the time of the last notice, or 0. Such a message has that
-    /// time in `noticed_at` with a minus sign.
+    /// Returns whether any message has yet to be announced, and the time of the last notification (0 if none). An
+    /// unannounced message stores that time negated in `noticed_at`.
     async fn notices(&self, account: AccountId) -> Result<(bool, i64), StorageError> {
         const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
         let Some(times) = self.db.row(TIMES, args![account]).await? else {
@@ -207,7 +213,7 @@ impl HeldMessages {
         Ok((least.is_some_and(|least| least <= 0), last_at))
     }
 
-    /// Deletes the messages that are older than [`HELD_DAYS`]. Returns their number.
+    /// Deletes messages older than [`HELD_DAYS`], and returns how many were deleted.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         let first = self.clock.first_id_at(self.clock.cutoff(crate::days(HELD_DAYS)).time());

@@ -11,17 +11,17 @@ use crate::{
 /// Result of a change to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostChange<T> {
-    /// The change was made.
+    /// The change was applied.
     Done(T),
-    /// There is no host with this name.
+    /// No host has this domain.
     NoHost,
-    /// Refused: this is the last enabled host.
+    /// Rejected because this is the last enabled host.
     LastHost,
-    /// Refused: all owners (administrators with full rights) have their accounts on this host.
+    /// Rejected because every owner (administrator with full access) has their account on this host.
     LastOwner,
 }
 
-/// Data that was deleted with a host.
+/// Counts of the records deleted with a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HostDeleted {
     /// Number of accounts.
@@ -30,11 +30,11 @@ pub struct HostDeleted {
     pub groups: u64,
 }
 
-/// Accounts deleted per transaction. Small enough that other transactions do not wait long.
+/// Accounts deleted per transaction. Kept small to avoid blocking other transactions.
 const BATCH_SIZE: u32 = 500;
 
 impl Hosts {
-    /// Disables or enables a host. Its data stays. All nodes are notified in the same way as of a changed property.
+    /// Disables or enables a host, keeping its data. Notifies all nodes through the properties version.
     #[crate::boxed]
     pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
         self.logins
@@ -52,7 +52,8 @@ impl Hosts {
         if is_disabled && !has_other_enabled_host(&mut tx, host).await? {
             return Ok(HostChange::LastHost);
         }
-        // A paused node may never see the host disabled. Recording this only now lets the others close with `host-gone`.
+        // Revoke old sessions, because a paused node may never have seen the host disabled. Deferring this until the
+        // host is re-enabled lets the other nodes close their sessions with `host-gone`.
         if !is_disabled && tx.row(DISABLED, args![host.get()]).await?.is_some() {
             tx.record_host_revocation(host).await?;
         }
@@ -67,10 +68,13 @@ impl Hosts {
         Ok(HostChange::Done(()))
     }
 
-    /// Deletes a host with its rooms, its groups, its accounts and their data, and all administrator roles for it.
-    /// Addresses of its accounts are also removed from details in the audit log, and lose their subscriptions in the
-    /// rosters of other hosts and their affiliations with rooms there. The host is disabled first, and its accounts are
-    /// deleted in batches. After an interruption, call this again.
+    /// Deletes a host along with its rooms, groups, accounts, account data and administrator roles.
+    ///
+    /// The accounts' JIDs are also erased from audit log details, and lose their roster subscriptions and room
+    /// affiliations on other hosts.
+    ///
+    /// The host is disabled first and its accounts are then deleted in batches. If interrupted, call this again to
+    /// resume.
     #[crate::boxed]
     pub async fn delete(&self, domain: &str) -> Result<HostChange<HostDeleted>, StorageError> {
         let host = match self.begin_deletion(domain).await? {
@@ -100,7 +104,7 @@ impl Hosts {
         Ok(HostChange::Done(deleted))
     }
 
-    /// Deletes the nodes of the host's publish-subscribe service.
+    /// Deletes the host's PubSub nodes in batches.
     async fn delete_nodes(&self, host: HostId) -> Result<(), StorageError> {
         loop {
             let mut tx = self.db.begin().await?;
@@ -121,8 +125,8 @@ impl Hosts {
         Ok(())
     }
 
-    /// Disables a host, and removes all administrator roles for it and of its accounts. The accounts stay until
-    /// [`Hosts::delete`], so that their contacts can be informed.
+    /// Disables a host and revokes every administrator role that is scoped to it or held by its accounts. The accounts
+    /// remain until [`Hosts::delete`], so that their contacts can be notified.
     #[crate::boxed]
     pub async fn begin_deletion(&self, domain: &str) -> Result<HostChange<HostId>, StorageError> {
         const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'administrators'";
@@ -144,6 +148,7 @@ impl Hosts {
         if has_owner && tx.row(OWNER, args![host.get()]).await?.is_none() {
             return Ok(HostChange::LastOwner);
         }
+
         tx.execute(TOKENS, args![host.get()]).await?;
         for row in tx.rows(ADMINISTRATORS, args![host.get()]).await? {
             let account = row.account(0)?;
@@ -171,8 +176,8 @@ impl Hosts {
         Ok(groups)
     }
 
-    /// Ends the subscriptions that other hosts' accounts have with the next batch of accounts. Returns the size of the
-    /// batch; 0 if no account is left.
+    /// Cancels other hosts' roster subscriptions involving the next batch of accounts. Returns the batch size, which is
+    /// 0 when no accounts remain.
     async fn end_contacts(&self, host: HostId, domain: &str) -> Result<usize, StorageError> {
         const SOME: &str = "SELECT localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         let rows = self.db.rows(SOME, args![host.get(), i64::from(BATCH_SIZE)]).await?;
@@ -184,7 +189,7 @@ impl Hosts {
         Ok(rows.len())
     }
 
-    /// Deletes the archived messages of the next batch of accounts, in small steps.
+    /// Incrementally deletes the archives for the next batch of accounts.
     async fn delete_archives(&self, host: HostId) -> Result<(), StorageError> {
         const SOME: &str = "SELECT id FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         for row in self.db.rows(SOME, args![host.get(), i64::from(BATCH_SIZE)]).await? {
@@ -193,7 +198,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Deletes a batch of accounts and returns their number.
+    /// Deletes the next batch of accounts and returns how many were deleted.
     async fn delete_account_batch(&self, host: HostId, domain: &str) -> Result<u64, StorageError> {
         const SOME: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         const MARK_GROUPS_CHANGED: &str = "UPDATE roster_groups SET version = ? WHERE id IN (SELECT m.group_id FROM \
@@ -207,7 +212,8 @@ impl Hosts {
             .map(|row| row.account(0))
             .collect::<Result<Vec<AccountId>, _>>()?;
         let Some(last) = ids.last() else { return Ok(0) };
-        // The accounts may be members of groups of other hosts.
+
+        // The accounts may belong to groups on other hosts.
         let version = tx.next_groups_version().await?;
         tx.execute(MARK_GROUPS_CHANGED, args![version, host.get(), *last])
             .await?;
@@ -233,7 +239,7 @@ impl Hosts {
         Ok(count)
     }
 
-    /// Starts a transaction that locks the counter of properties: changes run one after another, and all nodes notice
+    /// Begins a transaction and bumps the properties version, which serializes host changes and makes all nodes notice
     /// them.
     async fn begin(&self) -> Result<Transaction, StorageError> {
         let mut tx = self.db.begin().await?;

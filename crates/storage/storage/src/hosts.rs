@@ -1,4 +1,4 @@
-//! Hosts: the XMPP domains of this deployment.
+//! Virtual hosts: the XMPP domains that this server serves.
 
 use std::sync::Arc;
 
@@ -9,42 +9,42 @@ use crate::db::{Db, MAX_PART_BYTES, Sql, Value, args, key};
 use crate::login_cache::LoginCache;
 use crate::{Clock, Compliance, Log, RoomServiceConfig, StorageError, StrangerPolicy};
 
-/// The id of a host.
+/// Primary key of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(i64);
 
 impl HostId {
-    /// Creates an id from its number.
+    /// Wraps a raw database ID.
     #[must_use]
     pub const fn new(id: i64) -> Self {
         Self(id)
     }
 
-    /// The number.
+    /// Returns the raw database ID.
     #[must_use]
     pub const fn get(self) -> i64 {
         self.0
     }
 }
 
-/// An XMPP domain of this deployment.
+/// A virtual host and its settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
-    /// The id.
+    /// Primary key.
     pub id: HostId,
-    /// The prepared domain name.
+    /// The normalized domain name.
     pub domain: String,
     /// Time at which the host was disabled; `None` if it is enabled.
     pub disabled_at: Option<Timestamp>,
-    /// Policy for the messages of strangers, for accounts without one of their own.
+    /// Default policy for messages from strangers. Accounts can override it.
     pub strangers: StrangerPolicy,
-    /// Its services for chat rooms besides the main one, sorted.
+    /// MUC services in addition to the main one, sorted by subdomain.
     pub room_services: Vec<RoomServiceConfig>,
-    /// Settings of its compliance archive.
+    /// Compliance archive settings.
     pub compliance: Compliance,
 }
 
-/// The table of hosts.
+/// Storage handle for virtual hosts.
 #[derive(Clone)]
 pub struct Hosts {
     pub(crate) db: Db,
@@ -58,8 +58,8 @@ impl Hosts {
         Self { db, clock, log, logins }
     }
 
-    /// Adds the hosts of the configuration if the table is empty. Afterwards the hosts are managed in the database.
-    /// Returns all hosts.
+    /// Adds the configured domains if there are no hosts yet, and returns all hosts. From then on, hosts are managed in
+    /// the database.
     pub async fn seed(&self, domains: &[impl AsRef<str>]) -> Result<Vec<Host>, StorageError> {
         if self.list().await?.is_empty() {
             for domain in domains {
@@ -69,7 +69,7 @@ impl Hosts {
         self.list().await
     }
 
-    /// Adds a host. Does nothing if it exists.
+    /// Adds a host unless it already exists, and returns its ID.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the domain is too long.
@@ -89,11 +89,11 @@ impl Hosts {
             )
             .await?;
         let added = self.find(domain).await?;
-        added.ok_or_else(|| StorageError::corrupt("a host is missing right after it was added"))
+        added.ok_or_else(|| StorageError::corrupt("newly added host not found"))
     }
 
-    /// Adds a host. If no account exists yet, also deletes all other hosts: the new one then replaces the initial
-    /// choice.
+    /// Adds a host. If no accounts exist yet, also deletes all other hosts, so that the new one replaces the initial
+    /// seed.
     #[crate::boxed]
     pub async fn reseed(&self, domain: &str) -> Result<(), StorageError> {
         self.add(domain).await?;
@@ -104,8 +104,8 @@ impl Hosts {
         tx.commit().await
     }
 
-    /// Adds a host while nodes are running, and notifies all of them in the same way as of a changed property. Returns
-    /// `false` if the host exists.
+    /// Adds a host at runtime and notifies all nodes through the properties version. Returns `false` if the host
+    /// already exists.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the domain is too long.
@@ -114,7 +114,7 @@ impl Hosts {
         const ADD: &str = "INSERT INTO hosts (domain, created_at) VALUES (?, ?)";
         let domain = key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?;
         let mut tx = self.db.begin().await?;
-        // This comes first: it locks the counter, so that changes from all nodes run one after another.
+        // Bump the counter first, because its row lock serializes changes across all nodes.
         tx.execute(
             "UPDATE counters SET value = value + 1 WHERE name = 'properties'",
             args![],
@@ -133,7 +133,7 @@ impl Hosts {
         Ok(true)
     }
 
-    /// Finds the id of a domain.
+    /// Looks up a host's ID by domain.
     #[crate::boxed]
     pub async fn find(&self, domain: &str) -> Result<Option<HostId>, StorageError> {
         let row = self
@@ -143,7 +143,7 @@ impl Hosts {
         row.map(|row| row.int(0).map(HostId)).transpose()
     }
 
-    /// Reads all hosts, sorted by id.
+    /// Reads all hosts, sorted by ID.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Host>, StorageError> {
         const LIST: &str = "SELECT h.id, h.domain, h.disabled_at, p.policy, s.subdomain, s.title, s.is_hidden, \
@@ -175,8 +175,8 @@ impl Hosts {
 }
 
 impl Db {
-    /// Changes what [`Hosts::list`] returns, and notifies all nodes in the same way as of a changed property. Returns the
-    /// number of affected rows.
+    /// Runs a statement that affects [`Hosts::list`], and notifies all nodes through the properties version. Returns
+    /// the number of affected rows.
     pub(crate) async fn change_host(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
         const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         let mut tx = self.begin().await?;

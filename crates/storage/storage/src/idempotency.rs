@@ -1,5 +1,6 @@
-//! Idempotency keys of the messages that programs send. A key is claimed before its message is sent, so two servers never
-//! send it at the same time.
+//! Idempotency keys for messages sent by API clients.
+//!
+//! A node claims the key before sending, so two nodes never send the same message concurrently.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,28 +10,28 @@ use jiff::Timestamp;
 use crate::db::{Db, Sql, args};
 use crate::{Cutoff, LogDirection, ServerClock, StorageError};
 
-/// Time around an attempt in which its message gets its ID. It includes the differences of clocks.
+/// Maximum distance between an attempt's start and its message's log ID timestamp, allowing for clock skew.
 const ATTEMPT_WINDOW: Duration = Duration::from_secs(60);
 
-/// The keys of all senders.
+/// Storage handle for idempotency keys.
 #[derive(Clone)]
 pub struct IdempotencyKeys {
     db: Db,
     clock: Arc<ServerClock>,
 }
 
-/// The last attempt with a key.
+/// The most recent send attempt for a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendAttempt {
     /// SHA-256 of the sender and the key.
     pub key_hash: Vec<u8>,
     /// SHA-256 of the request.
     pub request_hash: Vec<u8>,
-    /// The `id` of the message. It is random, and the same in all attempts.
+    /// The message's random `id` attribute, which stays the same across retries.
     pub message_id: String,
     /// Start of the attempt.
     pub claimed_at: Timestamp,
-    /// Whether the message is known to be sent.
+    /// Whether the message is known to have been sent.
     pub is_sent: bool,
 }
 
@@ -39,8 +40,8 @@ impl IdempotencyKeys {
         Self { db, clock }
     }
 
-    /// Claims a key for a first attempt. Returns the attempt that has the key now: this one, or an earlier one. `None`
-    /// if that one has just given it up.
+    /// Tries to claim a key for a first attempt. Returns the attempt that now holds the key, which may be an earlier
+    /// one, or `None` if the holder has just released it.
     #[crate::boxed]
     pub async fn claim(&self, new: &SendAttempt) -> Result<Option<SendAttempt>, StorageError> {
         macro_rules! add {
@@ -74,7 +75,7 @@ impl IdempotencyKeys {
         }))
     }
 
-    /// Takes the key of an attempt that has not come to its end. Returns `false` if somebody else was faster.
+    /// Reclaims the key from an unfinished attempt. Returns `false` if another caller won the race.
     #[crate::boxed]
     pub async fn take_over(&self, old: &SendAttempt, now: Timestamp) -> Result<bool, StorageError> {
         const TAKE: &str =
@@ -83,7 +84,7 @@ impl IdempotencyKeys {
         Ok(self.db.execute(TAKE, values).await? > 0)
     }
 
-    /// Whether the message log has the message of an attempt, in a row of this direction.
+    /// Returns whether the attempt's message appears in the message log with the given direction.
     #[crate::boxed]
     pub async fn is_logged(&self, attempt: &SendAttempt, direction: LogDirection) -> Result<bool, StorageError> {
         macro_rules! find {
@@ -108,7 +109,7 @@ impl IdempotencyKeys {
         Ok(self.db.row(FIND, values).await?.is_some())
     }
 
-    /// Notes that the message of a key is sent.
+    /// Records that the attempt's message was sent.
     #[crate::boxed]
     pub async fn mark_sent(&self, attempt: &SendAttempt) -> Result<(), StorageError> {
         const MARK: &str = "UPDATE idempotency_keys SET is_sent = 1 WHERE key_hash = ?";
@@ -118,7 +119,7 @@ impl IdempotencyKeys {
             .map(drop)
     }
 
-    /// Gives up the key of an attempt whose message was refused.
+    /// Releases the key after the attempt's message was rejected.
     #[crate::boxed]
     pub async fn release(&self, attempt: &SendAttempt) -> Result<(), StorageError> {
         const RELEASE: &str = "DELETE FROM idempotency_keys WHERE key_hash = ? AND claimed_at = ? AND is_sent = 0";
@@ -126,7 +127,7 @@ impl IdempotencyKeys {
         self.db.execute(RELEASE, values).await.map(drop)
     }
 
-    /// Deletes the keys that were last used before this time. Returns their number.
+    /// Deletes keys last claimed before the cutoff, and returns how many were deleted.
     #[crate::boxed]
     pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";

@@ -1,4 +1,4 @@
-//! Records of what an import has taken over from another server. The next import then applies only the changes.
+//! Tracks the data already imported from another XMPP server, so that subsequent imports apply only the differences.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use crate::db::{Sql, Value, args, many, padded};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
 impl Hosts {
-    /// Reads the contents of those records that exist, by name.
+    /// Reads the named import records, omitting any that do not exist.
     #[crate::boxed]
     pub async fn imported(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
         const SOME: &str = concat!(
@@ -31,7 +31,7 @@ impl Hosts {
         Ok(found)
     }
 
-    /// Reads the names of all records that begin with `prefix`.
+    /// Lists the import record names that start with `prefix`.
     #[crate::boxed]
     pub async fn imported_names(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
         const NAMES: &str = "SELECT name FROM imported_records WHERE host_id = ? AND name >= ? AND name < ?";
@@ -43,7 +43,7 @@ impl Hosts {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Stores records, each with its name, in one transaction.
+    /// Upserts `(name, contents)` import records in one transaction.
     #[crate::boxed]
     pub async fn set_imported(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(
@@ -60,7 +60,7 @@ impl Hosts {
         tx.commit().await
     }
 
-    /// Gives new accounts the times of their creation and of their last logout at the other server, if they are known.
+    /// Sets imported accounts' creation and last logout times to those from the old server, where known.
     #[crate::boxed]
     pub async fn backdate_accounts(&self, times: &[(AccountId, [Option<Timestamp>; 2])]) -> Result<(), StorageError> {
         const SET: &str = "UPDATE accounts SET created_at = COALESCE(?, created_at), \

@@ -1,4 +1,4 @@
-//! Webhooks, feeds, hooks and rules: their settings, and how they are doing.
+//! Settings and runtime state for webhooks, event feeds, policy hooks and rules.
 
 use std::sync::Arc;
 
@@ -7,73 +7,73 @@ use jiff::Timestamp;
 use crate::db::{Db, Row, args};
 use crate::{Clock, HostId, Parent, StorageError};
 
-/// Kind of an integration. Each kind has names of its own.
+/// The type of an integration. Names are unique per kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum IntegrationKind {
-    /// Events are pushed to an address.
+    /// Pushes events to a URL.
     Webhook,
-    /// A program reads events.
+    /// Lets an API client pull events.
     Feed,
-    /// A program is asked before a decision.
+    /// Consults an external service before a policy decision.
     Hook,
-    /// A decision without a program.
+    /// Makes a policy decision without an external service.
     Rule,
 }
 
-/// What an administrator sets of an integration.
+/// The administrator-supplied fields of an integration.
 #[derive(Debug, Clone, Copy)]
 pub struct NewIntegration<'a> {
-    /// Its kind.
+    /// Forms the primary key together with `name`.
     pub kind: IntegrationKind,
-    /// Its name, of at most 64 bytes.
+    /// Name, at most 64 bytes.
     pub name: &'a str,
-    /// Its host; `None` for the whole server.
+    /// The host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<HostId>,
-    /// Whether an owner has set it.
+    /// Whether an owner configured the integration.
     pub is_of_owner: bool,
-    /// Its settings as JSON.
+    /// Kind-specific settings, as JSON.
     pub settings: &'a str,
-    /// The encrypted key for its signatures.
+    /// Encrypted signing key.
     pub secret: Option<&'a [u8]>,
-    /// The authority that takes it over and enables it; `None` keeps its present one.
+    /// The new grantor. Setting this also re-enables the integration, while `None` keeps the current grantor.
     pub parent: Option<&'a Parent>,
 }
 
 /// A stored integration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Integration {
-    /// Its kind.
+    /// Forms the primary key together with `name`.
     pub kind: IntegrationKind,
-    /// Its name.
+    /// Name, unique per kind.
     pub name: String,
-    /// Domain of its host; `None` for the whole server.
+    /// Domain of the host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<String>,
-    /// Whether an owner has set it.
+    /// Whether an owner configured the integration.
     pub is_of_owner: bool,
-    /// Its settings as JSON.
+    /// Kind-specific settings, as JSON.
     pub settings: String,
-    /// The encrypted key for its signatures.
+    /// Encrypted signing key.
     pub secret: Option<Vec<u8>>,
-    /// Changes whenever an administrator changes it.
+    /// Changes with every edit by an administrator. Used for optimistic locking.
     pub version: i64,
-    /// End of the stream of events at its creation. It gets no earlier ones.
+    /// Event stream position at creation. Earlier events are never delivered.
     pub start_position: i64,
-    /// Position of the last event that it has got.
+    /// Position of the last event delivered.
     pub position: i64,
-    /// Times that a rule has matched, or that a hook was asked.
+    /// Number of rule matches or hook calls.
     pub hits: u64,
-    /// Failed requests: all of a hook, and those of a webhook since its last success.
+    /// Number of failed requests: in total for a hook, and since the last success for a webhook.
     pub failures: u64,
-    /// Time and reason of the last failure.
+    /// Time and error message of the last failure.
     /// Read the reason with [`decode_text`](crate::decode_text).
     pub last_failure: Option<(Timestamp, String)>,
-    /// Time at which a webhook has found that events expired before it could send them.
+    /// When a webhook last detected that events had expired before delivery.
     pub lost_at: Option<Timestamp>,
-    /// Whether it is [disabled](crate::GrantOutcome::Disable) because its creator's access has ended.
+    /// Whether the integration is [disabled](crate::GrantOutcome::Disable) because its creator's access was revoked.
     pub is_disabled: bool,
 }
 
-/// The integrations of all hosts.
+/// Storage handle for integrations.
 #[derive(Clone)]
 pub struct Integrations {
     db: Db,
@@ -94,7 +94,7 @@ macro_rules! select {
 impl IntegrationKind {
     const ALL: [Self; 4] = [Self::Webhook, Self::Feed, Self::Hook, Self::Rule];
 
-    /// The name in the table, and in logs.
+    /// Returns the name used in the database and in logs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -111,7 +111,7 @@ impl Integrations {
         Self { db, clock }
     }
 
-    /// Reads all, sorted by name. Kinds of later versions are left out.
+    /// Lists all integrations sorted by name, skipping kinds added in newer versions.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Integration>, StorageError> {
         let rows = self.db.rows(select!("ORDER BY i.name"), args![]).await?;
@@ -120,7 +120,7 @@ impl Integrations {
             .collect()
     }
 
-    /// Finds one.
+    /// Finds an integration by kind and name.
     #[crate::boxed]
     pub async fn get(&self, kind: IntegrationKind, name: &str) -> Result<Option<Integration>, StorageError> {
         const GET: &str = select!("WHERE i.kind = ? AND i.name = ?");
@@ -128,11 +128,12 @@ impl Integrations {
         row.as_ref().map_or(Ok(None), Integration::read)
     }
 
-    /// Adds one, or replaces the one with the version `replaced`. All nodes are notified. Returns `false` if somebody
-    /// else has added, changed or removed it meanwhile.
+    /// Adds an integration, or replaces the one at `expected_version`, and notifies all nodes. Returns `false` if it
+    /// was concurrently added, changed or removed.
     #[crate::boxed]
     pub async fn put(&self, new: &NewIntegration<'_>, replaced: Option<i64>) -> Result<bool, StorageError> {
-        // The counter of the properties never has a value twice, so a removed one and its successor differ.
+        // The properties counter never repeats, so an integration that is removed and recreated gets a different
+        // version.
         const ADD: &str = "INSERT INTO integrations (host_id, is_of_owner, settings, secret, kind, name, version, \
                            start_position, done_position, hits, failures) SELECT ?, ?, ?, ?, ?, ?, p.value, e.value, \
                            e.value, 0, 0 FROM counters p, counters e WHERE p.name = 'properties' AND e.name = 'events'";
@@ -169,7 +170,7 @@ impl Integrations {
         Ok(true)
     }
 
-    /// Removes one, unless it was changed since it was read. All nodes are notified.
+    /// Removes an integration and notifies all nodes. Returns `false` if it has changed since it was read.
     #[crate::boxed]
     pub async fn remove(&self, it: &Integration) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM integrations WHERE kind = ? AND name = ? AND version = ?";
@@ -177,7 +178,8 @@ impl Integrations {
         Ok(self.db.change_host(REMOVE.into(), values).await? > 0)
     }
 
-    /// Lets a webhook continue after this position at once, and forgets its lost events. All nodes are notified.
+    /// Makes a webhook resume immediately after `position`, clears `lost_at` and notifies all nodes. Returns `false` if
+    /// the webhook has changed since it was read.
     #[crate::boxed]
     pub async fn restart(&self, it: &Integration, position: i64) -> Result<bool, StorageError> {
         const RESTART: &str = "UPDATE integrations SET done_position = ?, lost_at = NULL, \
@@ -187,7 +189,8 @@ impl Integrations {
         Ok(self.db.change_host(RESTART.into(), values).await? > 0)
     }
 
-    /// Notes that the events up to this position have arrived. Does nothing if the integration was changed meanwhile.
+    /// Records that events up to `position` were delivered. Does nothing if the integration has changed since it was
+    /// read.
     #[crate::boxed]
     pub async fn advance(&self, it: &Integration, position: i64) -> Result<(), StorageError> {
         const ADVANCE: &str = "UPDATE integrations SET done_position = ?, failures = 0 \
@@ -196,7 +199,7 @@ impl Integrations {
         self.db.execute(ADVANCE, values).await.map(drop)
     }
 
-    /// Notes that events have expired before a webhook could send them.
+    /// Records that events expired before a webhook could deliver them.
     #[crate::boxed]
     pub async fn note_loss(&self, it: &Integration, at: Timestamp) -> Result<(), StorageError> {
         const NOTE: &str = "UPDATE integrations SET lost_at = ? WHERE kind = ? AND name = ?";
@@ -206,7 +209,7 @@ impl Integrations {
             .map(drop)
     }
 
-    /// Adds to the counts of hits and failures. `last_failure` replaces the stored one.
+    /// Increments the hit and failure counters, and stores `last_failure` if given.
     #[crate::boxed]
     pub async fn count(
         &self,
@@ -222,7 +225,7 @@ impl Integrations {
         self.db.execute_once(COUNT, values).await.map(drop)
     }
 
-    /// Bare JIDs of the members of a group.
+    /// Returns the bare JIDs of a group's members.
     #[crate::boxed]
     pub async fn members(&self, host: &str, group: &str) -> Result<Vec<String>, StorageError> {
         const MEMBERS: &str = "SELECT a.localpart, o.domain FROM roster_groups g JOIN hosts h ON h.id = g.host_id \

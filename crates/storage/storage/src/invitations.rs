@@ -1,5 +1,6 @@
-//! Invitations: links with which people create an account, add a contact, or set a new password. The database stores
-//! only the hashes of their tokens, so a stolen table lets nobody in.
+//! Invitations: links for creating an account, adding a contact or resetting a password.
+//!
+//! Only token hashes are stored, so a leaked table grants no access.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,33 +12,33 @@ use jiff::Timestamp;
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
 use crate::{AccountId, GroupNumber, HostId, NewAccount, Parent, PersonNames, ServerClock, StorageError};
 
-/// Purpose of an invitation.
+/// The action that an invitation authorizes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvitationPurpose {
-    /// A new account. If there is an [`Invitation::account`], both become contacts.
+    /// Create an account. If [`Invitation::account`] is set, the two accounts become contacts.
     Account,
-    /// A contact of [`Invitation::account`].
+    /// Become a contact of [`Invitation::account`].
     Contact,
-    /// A new password for [`Invitation::account`].
+    /// Reset the password for [`Invitation::account`].
     Password,
 }
 
-/// An invitation to be stored.
+/// Parameters for creating an invitation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewInvitation {
     /// SHA-256 of the token.
     pub token_hash: [u8; 32],
-    /// Host of the new accounts, or of the account.
+    /// The host on which the invitation is valid.
     pub host: HostId,
-    /// Person or program that made the invitation. The list shows it.
+    /// The user or API client that created the invitation, as shown in listings.
     pub made_by: String,
-    /// The authority that it ends with.
+    /// The grantor. Revoking its access also revokes the invitation.
     pub parent: Parent,
-    /// The purpose.
+    /// The action that the invitation authorizes.
     pub purpose: InvitationPurpose,
-    /// Localpart of the new account; `None` if the invited person chooses it.
+    /// Localpart for the new account, or `None` to let the invitee choose.
     pub localpart: Option<String>,
-    /// The account that becomes a contact, or that gets a new password.
+    /// The account to add as a contact, or whose password is reset.
     pub account: Option<AccountId>,
     /// Groups that the new accounts join.
     pub groups: Vec<GroupNumber>,
@@ -45,23 +46,23 @@ pub struct NewInvitation {
     pub uses: u32,
     /// Expiry time.
     pub expires_at: Timestamp,
-    /// The vCard that the new account gets.
+    /// Initial vCard for the new account.
     pub card: Option<NewCard>,
 }
 
-/// The first vCard of an account.
+/// An account's initial vCard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCard {
     /// The vCard, as XML.
     pub xml: Vec<u8>,
-    /// The name in it. It may be empty.
+    /// The vCard's full name. May be empty.
     pub full_name: String,
-    /// The email address in it. It may be empty.
+    /// The vCard's email address. May be empty.
     pub email: String,
 }
 
 impl NewCard {
-    /// The names by which searches find it.
+    /// Returns the fields to index for user search.
     #[must_use]
     pub fn names(&self) -> PersonNames {
         [self.full_name.clone(), String::new(), String::new(), self.email.clone()]
@@ -71,23 +72,23 @@ impl NewCard {
 /// A stored invitation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invitation {
-    /// The id.
+    /// Primary key.
     pub id: i64,
-    /// Host of the new accounts, or of the account.
+    /// The host on which the invitation is valid.
     pub host: HostId,
     /// Domain of that host.
     pub domain: String,
-    /// Person or program that made the invitation.
+    /// The user or API client that created the invitation.
     pub made_by: String,
-    /// The purpose.
+    /// The action that the invitation authorizes.
     pub purpose: InvitationPurpose,
-    /// Localpart of the new account; `None` if the invited person chooses it.
+    /// Localpart for the new account, or `None` to let the invitee choose.
     pub localpart: Option<String>,
-    /// The account that becomes a contact, or that gets a new password.
+    /// ID and bare JID of the account to add as a contact, or whose password is reset.
     pub account: Option<(AccountId, String)>,
-    /// Real name of the invited person, if the invitation has one.
+    /// The invitee's full name, if specified.
     pub full_name: Option<String>,
-    /// Number of times that the invitation can still be used.
+    /// Remaining number of uses.
     pub uses: u32,
     /// Creation time.
     pub created_at: Timestamp,
@@ -98,18 +99,19 @@ pub struct Invitation {
 /// Result of adding an invitation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvitationAdded {
-    /// The invitation was added and has this id.
+    /// The invitation was added with this ID.
     Done(i64),
-    /// The name has an account, or is reserved by another invitation.
+    /// The localpart belongs to an existing account or is reserved by another invitation.
     NameTaken,
-    /// The host has [`Invitations::MAX_PER_HOST`] invitations, or the account [`Invitations::MAX_PER_ACCOUNT`].
+    /// The [`Invitations::MAX_PER_HOST`] or [`Invitations::MAX_PER_ACCOUNT`] limit has been reached.
     TooMany,
 }
 
-/// Time that a registration may take after its invitation was checked: one hour. Until then, an expired one is kept.
+/// Time for which expired invitations are kept, so that a registration whose token was already validated can still
+/// finish.
 const REGISTRATION_TIME: Duration = Duration::from_hours(1);
 
-/// The invitations of all hosts.
+/// Storage handle for invitations.
 #[derive(Clone)]
 pub struct Invitations {
     db: Db,
@@ -119,9 +121,9 @@ pub struct Invitations {
 impl Invitations {
     /// Maximum number of valid invitations per host.
     pub const MAX_PER_HOST: i64 = 10_000;
-    /// Maximum number of valid invitations for one account.
+    /// Maximum number of valid invitations per account.
     pub const MAX_PER_ACCOUNT: i64 = 100;
-    /// Maximum number of uses of an invitation.
+    /// Maximum number of uses per invitation.
     pub const MAX_USES: u32 = 1_000;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
@@ -146,9 +148,10 @@ impl Invitations {
             localpart.unwrap_or_default(),
             MAX_PART_BYTES,
         )?;
+
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
-        // Only one transaction at a time reserves names on this host.
+        // Serialize name reservations on this host.
         tx.row(LOCK_HOST, args![new.host.get()]).await?;
         tx.hold_parent(&new.parent, now).await?;
         if is_full(&mut tx, new, now).await? {
@@ -160,6 +163,7 @@ impl Invitations {
         {
             return Ok(InvitationAdded::NameTaken);
         }
+
         let hash = new.token_hash.as_slice();
         let values = args![
             hash,
@@ -181,7 +185,7 @@ impl Invitations {
         let row = tx
             .row("SELECT id FROM invitations WHERE token_hash = ?", args![hash])
             .await?;
-        let row = row.ok_or_else(|| StorageError::corrupt("an invitation is missing right after it was added"))?;
+        let row = row.ok_or_else(|| StorageError::corrupt("newly added invitation not found"))?;
         let id = row.int(0)?;
         for group in &new.groups {
             tx.execute(ADD_GROUP, args![id, group.get()]).await?;
@@ -190,7 +194,7 @@ impl Invitations {
         Ok(InvitationAdded::Done(id))
     }
 
-    /// Whether a link for a new password of this account was made after this time, and is not used yet.
+    /// Returns whether the account has an unused password reset link created after `since`.
     #[crate::boxed]
     pub async fn has_password_link(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
         const FIND: &str = "SELECT id FROM invitations WHERE account_id = ? AND purpose = ? AND created_at > ? LIMIT 1";
@@ -198,7 +202,7 @@ impl Invitations {
         Ok(self.db.row(FIND, args![account, purpose, since]).await?.is_some())
     }
 
-    /// Finds a valid invitation by the hash of its token.
+    /// Finds a valid invitation by token hash.
     #[crate::boxed]
     pub async fn find(&self, token_hash: &[u8]) -> Result<Option<Invitation>, StorageError> {
         const FIND: &str = select!("WHERE i.token_hash = ? AND i.uses > 0 AND i.expires_at > ?");
@@ -206,14 +210,14 @@ impl Invitations {
         row.as_ref().map(Invitation::read).transpose()
     }
 
-    /// Finds an invitation by its id, even if it has expired.
+    /// Finds an invitation by ID, even if it has expired.
     #[crate::boxed]
     pub async fn get(&self, id: i64) -> Result<Option<Invitation>, StorageError> {
         let row = self.db.row(select!("WHERE i.id = ?"), args![id]).await?;
         row.as_ref().map(Invitation::read).transpose()
     }
 
-    /// Reads the valid invitations of a host, the newest first, with ids below `before`.
+    /// Reads a page of a host's valid invitations with IDs below `before`, newest first.
     #[crate::boxed]
     pub async fn list(&self, host: HostId, before: i64, limit: u32) -> Result<Vec<Invitation>, StorageError> {
         const LIST: &str =
@@ -223,7 +227,8 @@ impl Invitations {
         rows.iter().map(Invitation::read).collect()
     }
 
-    /// Uses a valid invitation for a contact of `account` once. Returns `false` if there is none.
+    /// Consumes one use of an invitation to become a contact of `account`. Returns `false` if no valid invitation
+    /// matches.
     #[crate::boxed]
     pub async fn use_for_contact(&self, token_hash: &[u8], account: AccountId) -> Result<bool, StorageError> {
         const USE: &str = "UPDATE invitations SET uses = uses - 1 WHERE token_hash = ? AND account_id = ? AND uses > 0 \
@@ -244,7 +249,7 @@ impl Invitations {
             > 0)
     }
 
-    /// Deletes invitations that nobody can use any more. Returns their number.
+    /// Deletes expired and used-up invitations, and returns how many were deleted.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM invitations WHERE expires_at <= ? OR uses <= 0";
@@ -265,7 +270,8 @@ async fn is_full(tx: &mut Transaction, new: &NewInvitation, now: Timestamp) -> R
     Ok(count.map_or(Ok(0), |row| row.int(0))? >= Invitations::MAX_PER_ACCOUNT)
 }
 
-/// Whether a valid invitation reserves this name (XEP-0445 §6), except the one with the hash `own`.
+/// Returns whether a valid invitation reserves `localpart` (XEP-0445 §6), ignoring the one whose token hash is
+/// `except`.
 async fn is_reserved(
     tx: &mut Transaction,
     host: HostId,
@@ -280,7 +286,7 @@ async fn is_reserved(
     Ok(tx.row(RESERVED, values).await?.is_some())
 }
 
-/// Those of the names that valid invitations reserve.
+/// Returns the subset of `localparts` reserved by valid invitations.
 pub(crate) async fn reserved_names(
     tx: &mut Transaction,
     host: HostId,
@@ -297,7 +303,7 @@ pub(crate) async fn reserved_names(
 }
 
 impl Transaction {
-    /// Removes a link with which somebody sets a new password for an account. Returns `false` if there is none.
+    /// Consumes a password reset link. Returns `false` if it does not exist.
     pub(crate) async fn use_password_link(
         &mut self,
         account: AccountId,
@@ -310,16 +316,17 @@ impl Transaction {
 
 /// Result of checking a new account against the invitations.
 pub(crate) enum Admission {
-    /// The account may be created, and gets these groups and this vCard.
+    /// The account may be created, with these initial groups and vCard.
     Admitted(Vec<GroupNumber>, Option<NewCard>),
     /// Another invitation reserves the name.
     Reserved,
-    /// The invitation of the new account does not exist any more, or is not for this account.
+    /// The presented invitation no longer exists or is for a different account.
     NotInvited,
 }
 
-/// Uses the invitation of a new account, if it has one, and checks that no other one reserves its name. XEP-0445 §5:
-/// the expiry time was checked when the client sent the token, and does not matter now.
+/// Checks that no other invitation reserves the new account's name, and consumes the account's own invitation, if any.
+///
+/// Expiry is not rechecked, because it was checked when the client presented the token (XEP-0445 §5).
 pub(crate) async fn admit(
     tx: &mut Transaction,
     new: &NewAccount<'_>,
@@ -343,6 +350,7 @@ pub(crate) async fn admit(
     if row.maybe_text(1)?.is_some_and(|name| name != new.localpart) {
         return Ok(Admission::NotInvited);
     }
+
     let id = row.int(0)?;
     tx.execute(USE, args![id]).await?;
     let groups = tx.rows(GROUPS, args![id]).await?;
@@ -370,7 +378,7 @@ use select;
 impl Invitation {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let domain = row.text(2)?;
-        // An account invites to its own host.
+        // The account is always on the invitation's host, so it shares the domain.
         let account = row.maybe_int(6)?.zip(row.maybe_text(7)?);
         Ok(Self {
             id: row.int(0)?,
@@ -402,7 +410,7 @@ impl InvitationPurpose {
             "account" => Ok(Self::Account),
             "contact" => Ok(Self::Contact),
             "password" => Ok(Self::Password),
-            _ => Err(StorageError::corrupt("an invitation has an unknown purpose")),
+            _ => Err(StorageError::corrupt("unknown invitation purpose")),
         }
     }
 }

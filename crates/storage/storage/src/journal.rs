@@ -1,11 +1,11 @@
-//! The change journal, from which servers learn which of their in-memory copies are stale.
+//! The change journal, which nodes poll to invalidate their caches.
 //!
 //! **Invariant:** a read returns every change that became visible since the cursor's previous read, or
 //! [`Changed::Everything`].
 //!
 //! 1. The transaction that makes a change inserts an unstamped row. The row commits if and only if the change does, even
 //!    if the writer never learns the outcome. Writers share no lock.
-//! 2. A server that has seen the row stamps it with the database's time.
+//! 2. A node that has seen the row stamps it with the database's time.
 //! 3. A read returns the unstamped rows and those stamped since the previous read, without duplicates.
 //!
 //! A timestamp or sequence number assigned by the writer would not work: a commit can become visible arbitrarily late,
@@ -26,14 +26,14 @@ const RETENTION_MILLIS: i64 = 3_600_000;
 /// Maximum number of rows per query.
 const ROWS_MAX: u32 = 100_000;
 
-/// Data whose in-memory copies are stale.
+/// Identifies data whose cached copies are stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Changed {
     /// Anything may have changed.
     Everything,
     /// An account's existence, lock, credentials or devices.
     Access(AccountId),
-    /// An account's [profile](crate::StoredProfile), such as its roster or block list.
+    /// An account's [profile](crate::StoredProfile), such as its roster or blocklist.
     Profile(AccountId),
     /// An account's vCard, which includes its avatar.
     Vcard(AccountId),
@@ -41,7 +41,7 @@ pub enum Changed {
     Room(RoomNumber),
 }
 
-/// The change journal.
+/// Storage handle for the change journal.
 pub struct Journal {
     db: Db,
 }
@@ -54,7 +54,7 @@ pub struct JournalCursor {
     database_time: Option<i64>,
     /// [`Times::epoch`] at the previous read.
     epoch: Option<i64>,
-    /// Rows that the previous read found.
+    /// IDs of the rows found by the previous read, for deduplication.
     seen: HashSet<i64>,
 }
 
@@ -72,10 +72,11 @@ impl Journal {
         Self { db }
     }
 
-    /// Returns what any process has changed since the cursor's previous read. The first read may include older changes.
+    /// Returns the changes made by any process since the cursor's previous read. The first read may include older
+    /// changes.
     ///
     /// # Errors
-    /// If the database fails. The cursor does not move then, nor if the future is dropped.
+    /// Fails if a database query fails. The cursor does not advance on error or cancellation.
     #[crate::boxed]
     pub async fn read(&self, cursor: &mut JournalCursor) -> Result<HashSet<Changed>, StorageError> {
         const SINCE: &str = "SELECT id, kind, subject FROM change_journal WHERE seen_at >= ? LIMIT ?";
@@ -111,10 +112,10 @@ impl Journal {
         Ok(changes)
     }
 
-    /// Stamps new rows and deletes expired ones. This only keeps reads short; they are correct without it.
+    /// Stamps new rows and deletes expired ones. This keeps reads fast but is not needed for correctness.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if a database query fails.
     #[crate::boxed]
     pub async fn compact(&self) -> Result<(), StorageError> {
         const NEW: &str = "SELECT id FROM change_journal WHERE seen_at = ? ORDER BY id LIMIT ?";
@@ -160,8 +161,8 @@ impl Journal {
 }
 
 impl JournalCursor {
-    /// Time of the previous read by the database's clock. That clock can step, and the monotonic clock can stand still in
-    /// a suspended VM, so the earlier estimate wins.
+    /// Estimates the database time of the previous read. Takes the earlier of two estimates, because the database clock
+    /// can step and the monotonic clock can stand still in a suspended VM.
     fn previous_read(&self, now: i64) -> i64 {
         let elapsed = i64::try_from(self.read_at.elapsed().as_millis()).unwrap_or(now);
         self.database_time.unwrap_or(now).min(now - elapsed)

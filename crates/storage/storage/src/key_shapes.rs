@@ -1,9 +1,10 @@
-//! Iteration counts and salt lengths of the SCRAM keys in use. Logins to accounts that do not exist imitate them.
+//! Statistics on the SCRAM iteration counts and salt lengths in use. Logins to nonexistent accounts mimic these, so
+//! that they look like real ones.
 
 use crate::db::{Row, Sql, args};
 use crate::{Accounts, StorageError};
 
-/// Public parameters of a SCRAM key: everybody who begins a login sees them.
+/// A SCRAM key's public parameters, which are visible to any client that starts a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyShape {
     /// The iteration count.
@@ -12,20 +13,20 @@ pub struct KeyShape {
     pub salt_bytes: usize,
 }
 
-/// Accounts of one host whose keys have the same shapes.
+/// The number of accounts on a host that share the same key shapes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyShapeCount {
-    /// The prepared domain of the host.
+    /// The host's normalized domain.
     pub domain: String,
-    /// Shape of the keys for SCRAM-SHA-1; `None` if the accounts have none.
+    /// SCRAM-SHA-1 parameters, or `None` if the accounts have no such keys.
     pub sha1: Option<KeyShape>,
-    /// Shape of the keys for SCRAM-SHA-256; `None` if the accounts have none.
+    /// SCRAM-SHA-256 parameters, or `None` if the accounts have no such keys.
     pub sha256: Option<KeyShape>,
     /// Number of accounts.
     pub accounts: u64,
 }
 
-/// Maximum number of combinations that are read, over all hosts. Usually a host has one or two.
+/// Maximum number of combinations read across all hosts. A host typically has one or two.
 const SHAPES_MAX: i64 = 10_000;
 
 macro_rules! count {
@@ -45,8 +46,7 @@ macro_rules! count {
 }
 
 impl Accounts {
-    /// Counts the accounts of all hosts by the shapes of their keys. Reads every account, which takes about a second
-    /// for a million.
+    /// Counts accounts by host and key shape. This is a full scan, which takes about one second per million accounts.
     #[crate::boxed]
     pub async fn count_key_shapes(&self) -> Result<Vec<KeyShapeCount>, StorageError> {
         const COUNT: Sql = Sql::differing(count!("bigint"), count!("SIGNED"));
@@ -73,7 +73,7 @@ impl KeyShape {
         };
         match (u32::try_from(iterations), usize::try_from(salt_bytes)) {
             (Ok(iterations), Ok(salt_bytes)) => Ok(Some(Self { iterations, salt_bytes })),
-            _ => Err(StorageError::corrupt("an account's SCRAM keys have an impossible size")),
+            _ => Err(StorageError::corrupt("an account's SCRAM parameters are out of range")),
         }
     }
 }

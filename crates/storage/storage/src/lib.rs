@@ -1,32 +1,26 @@
-//! Persistent data in SQLite, PostgreSQL or MySQL/MariaDB. One module per kind of data.
+//! Persistence layer for SQLite, PostgreSQL and MySQL/MariaDB.
 //!
-//! All SQL of the server is in this crate. It knows nothing about sessions, stanzas or the syntax of JIDs: callers pass
-//! prepared addresses as text, and XML as bytes.
+//! This crate contains all of the server's SQL. It knows nothing about sessions, stanzas or JID syntax: callers pass
+//! JIDs as normalized strings and XML as bytes.
 //!
-//! [`Storage::open`] connects, runs the migrations and provides one small handle per kind of data. Take only the handle
-//! that you need: `&Roster` rather than `&Storage`. [`StorageError`] lists the errors that all methods have in common.
+//! [`Storage::open`] connects, runs the migrations and provides a lightweight handle for each kind of data. Depend only
+//! on the handle you need, such as `&Roster` rather than `&Storage`. [`StorageError`] documents the errors common to
+//! all methods.
 //!
-//! | topic | module |
-//! |---|---|
-//! | message log: offline messages, and the rows of the archive | `log/` |
-//! | nodes of accounts and services, and their items (publish-subscribe) | `pubsub/` |
-//! | events for other programs | `event_log/` |
-//! | common interface to the three databases; pools, and the search for the primary | `db/` |
-//! | registry of servers, cluster lease, notifications of changes | `cluster/` |
-//! | tables | `/migrations/{sqlite,postgres,mysql}/`, run by `migrate`; listed in `tables` |
-//! | copies of the whole database, for backups | `backup/` |
-//! | message ids that sort by time across nodes | `log_id` |
-//! | database health, slow statements | `health`, `db/query_stats` |
-//! | audit log, written in the same transaction as the change | `audit`, `db/audit_scope` |
-//! | removal of deleted accounts from the audit log | `audit_erasure` |
-//! | removal of deleted accounts from the rosters of others | `contact_removal` |
-//! | removal of what blocked senders have left | `waiting` |
-//! | queries of a login, also during an outage of the database | `logins`, `login_cache`, `session_data` |
-//! | revocation policy: which access ends with which event | `grants/` |
-//! | journal of changes to data that servers cache | `journal` |
-//! | timeout for logins while the database hangs | `login_timeout` |
-//! | all other data | the module with its name |
-//! | event types and filters | `events/` |
+//! Most modules are named after the data they store. The less obvious ones are:
+//!
+//! - `db`: a common interface to the three databases, with connection pooling and primary discovery.
+//! - `migrate`, `tables`: the runner for `/migrations/{sqlite,postgres,mysql}/`, and the table catalog.
+//! - `log`, `log_id`: the message log (offline queue and archive), and its IDs, which are time-ordered across nodes.
+//! - `event_log`, `events`: the event feed for integrations, and its event types and filters.
+//! - `cluster`: the node registry, the cluster lease and change notifications.
+//! - `journal`: the change journal that nodes use to invalidate their caches.
+//! - `grants`: the revocation policy, which defines the access that each event revokes.
+//! - `logins`, `login_cache`, `login_timeout`, `session_data`: login queries, including during a database outage.
+//! - `audit`, `db/audit_scope`: the audit log, written in the same transaction as the audited change.
+//! - `audit_erasure`, `contact_removal`: removal of deleted accounts from the audit log and from other users' rosters.
+//! - `waiting`: removal of pending messages and requests from blocked senders.
+//! - `health`, `db/query_stats`: database health and slow statements.
 
 mod access;
 mod account_list;
@@ -122,7 +116,7 @@ mod vcards;
 mod waiting;
 mod young_uses;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use access::{AccountAccess, LoginVersions};

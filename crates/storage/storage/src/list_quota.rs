@@ -1,21 +1,21 @@
-//! Quota of a roster or of a block list.
+//! Size quotas for rosters and blocklists.
 
 use i18n::StaticText;
 
 use crate::StorageError;
 use crate::db::Row;
 
-/// Maximum size of the roster or block list of one account.
+/// Maximum size of one account's roster or blocklist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListQuota {
-    /// Number of items.
+    /// Maximum number of items.
     pub items: usize,
-    /// Size of the texts of all items, in bytes.
+    /// Maximum total size of the items' strings, in bytes.
     pub bytes: usize,
 }
 
 impl ListQuota {
-    /// Compares the quota with a row that has the number of items and their size. The texts name what is too large.
+    /// Checks an `(item count, bytes)` result row against the quota. `what` labels the two limits in the error.
     pub(crate) fn check(self, size: Option<&Row>, what: [StaticText; 2]) -> Result<(), StorageError> {
         let read = |column| -> Result<usize, StorageError> {
             let size = size.map_or(Ok(0), |row| row.int(column))?;
@@ -24,7 +24,7 @@ impl ListQuota {
         self.check_size([read(0)?, read(1)?], what)
     }
 
-    /// Compares the quota with the number of items and their size.
+    /// Checks `[item count, bytes]` against the quota.
     pub(crate) fn check_size(self, size: [usize; 2], what: [StaticText; 2]) -> Result<(), StorageError> {
         for ((size, limit), what) in size.into_iter().zip([self.items, self.bytes]).zip(what) {
             if size > limit {

@@ -1,4 +1,4 @@
-//! Locked accounts of a host. Locks whose time is over do not count.
+//! Queries for a host's locked accounts. Expired locks are ignored.
 
 use crate::db::args;
 use crate::{Accounts, HostId, StorageError};
@@ -14,13 +14,13 @@ impl Accounts {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Number of locked accounts of a host.
+    /// Counts a host's locked accounts.
     #[crate::boxed]
     pub async fn count_locked(&self, host: HostId) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND locked = 1 AND \
                              (locked_until IS NULL OR locked_until > ?)";
         let row = self.db.row(COUNT, args![host.get(), self.clock.now()]).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
-        u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
+        u64::try_from(count).map_err(|_| StorageError::corrupt("negative row count"))
     }
 }

@@ -1,16 +1,16 @@
-//! Memory of the accounts that have logged in lately. It has one of two uses:
+//! Cache of recent logins. Its purpose depends on the database:
 //!
-//! - If no other process writes to the database (SQLite), it saves the query.
-//! - With a database server, it lets these accounts log in during a short outage: see `logins`.
+//! - When no other process writes to the database (SQLite), it saves a query per login.
+//! - With a database server, it lets cached accounts log in during a short outage (see `logins`).
 //!
-//! A login must never succeed with outdated data. So every change to an account goes through [`LoginCache::changing`].
-//! During the change the account is not cached, and data that was read before or during the change is not stored.
+//! Invariant: a login never succeeds on stale data. Every account change therefore goes through
+//! [`LoginCache::changing`], which evicts the account and keeps reads that raced with the change from being cached.
 //!
-//! If the future of a change is dropped, SQLite's writer thread may still execute the change later. Then nothing is
-//! cached until a later change has completed, because that thread executes changes in order.
+//! If a change's future is dropped, SQLite's writer thread may still execute it later. Caching is then suspended until
+//! a subsequent change completes, which is sufficient because that thread executes changes in order.
 //!
-//! Other processes learn of a change from the table `login_changes`. Its row is committed before the change begins, so
-//! it is never missing. The watcher of changes reads the table every second (`cluster/changes`).
+//! Other processes learn of changes through the `login_changes` table, which the change watcher (`cluster/changes`)
+//! polls every second. The announcement is committed before the change begins, so no change goes unannounced.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,22 +23,22 @@ use crate::{AccountId, HostId, Login, StorageError, Token};
 
 /// Maximum number of cached accounts, about half a kilobyte each.
 const ENTRIES_MAX: usize = 50_000;
-/// Maximum number of clients of one account whose tokens are remembered.
+/// Maximum number of clients per account whose tokens are cached.
 const CLIENTS_MAX: usize = 4;
-/// Longest outage of the database in which accounts can log in.
+/// How long into a database outage cached accounts can still log in.
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
-/// Time after its announcement in which a change is expected to be committed. Until then, other processes do not keep
-/// the account.
+/// How soon after its announcement a change is expected to commit. Other processes keep evicting the account for this
+/// long.
 const CHANGE_TIME: Duration = Duration::from_secs(10);
-/// Time after which an announcement is deleted, in milliseconds.
+/// How long announcements are retained.
 const ANNOUNCEMENT_MILLIS: i64 = 3_600_000;
 
-/// The cache. Clones share it.
+/// Cloneable handle to the login cache.
 #[derive(Clone)]
 pub(crate) struct LoginCache {
     /// `None` if the cache is disabled.
     state: Option<Arc<Mutex<State>>>,
-    /// The database, if other processes change accounts, too.
+    /// The database, if other processes can also modify accounts.
     shared: Option<Db>,
 }
 
@@ -46,16 +46,16 @@ pub(crate) struct LoginCache {
 struct State {
     ids: HashMap<Name, AccountId>,
     entries: HashMap<AccountId, Entry>,
-    /// Grows at the start and at the end of every change.
+    /// Incremented at the start and end of every change.
     generation: u64,
     /// Number of changes in progress.
     changing: usize,
-    /// Generation at which a change was dropped or failed. Its outcome is unknown.
+    /// Generation at which a change was canceled or failed, leaving its outcome unknown.
     unfinished_at: Option<u64>,
-    /// Last time at which all changes of others were known: by this process's clock, and by the database's in
-    /// milliseconds.
+    /// When the cache last caught up with other processes' changes, by the local clock and by the database clock (in
+    /// milliseconds).
     known_at: Option<(Instant, i64)>,
-    /// Last time at which news of a change may have been lost.
+    /// When a change notification may last have been missed.
     gap_at: Option<Instant>,
 }
 
@@ -64,18 +64,18 @@ type Name = (HostId, Arc<str>);
 struct Entry {
     name: Name,
     login: Arc<Login>,
-    /// Time at which it was last read from the database.
+    /// When the entry was last read from the database.
     read_at: Instant,
-    /// Tokens by client, the last used one last.
+    /// Tokens per client, least recently used client first.
     tokens: Vec<(Box<str>, Vec<Token>)>,
 }
 
-/// Generation of the cache before a read from the database.
+/// The cache generation captured before a database read, used to detect concurrent changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Generation(u64);
 
 impl LoginCache {
-    /// The cache of a database that no other process writes to.
+    /// Creates a cache for a database that no other process writes to.
     pub(crate) fn new(is_enabled: bool) -> Self {
         Self {
             state: is_enabled.then(Arc::default),
@@ -83,7 +83,7 @@ impl LoginCache {
         }
     }
 
-    /// The cache of a database server, for its outages.
+    /// Creates a cache that is consulted only while the database server is unreachable.
     pub(crate) fn for_outages(db: Db) -> Self {
         Self {
             state: Some(Arc::default()),
@@ -95,14 +95,15 @@ impl LoginCache {
         self.shared.is_some()
     }
 
-    /// An account that needs no query.
+    /// Returns a cached login that can be used in place of a query. Always `None` for an outage cache.
     pub(crate) fn get(&self, host: HostId, localpart: &str) -> Option<Arc<Login>> {
-        let state = self.state.as_ref().filter(|_| !self.is_for_outages())?.lock();
+        if self.is_for_outages() { return None; }
+        let state = self.state.as_ref()?.lock();
         state.entry(host, localpart).map(|entry| Arc::clone(&entry.login))
     }
 
-    /// An account as it was before the outage, unless a change of it may have been missed. With a `client`, also that
-    /// client's tokens.
+    /// Returns an account's pre-outage state, unless a change may have been missed. Includes the tokens of `client`, if
+    /// given.
     pub(crate) fn remembered(
         &self,
         host: HostId,
@@ -112,13 +113,13 @@ impl LoginCache {
         let state = Some(self.state.as_ref()?.lock()).filter(|state| state.is_trusted())?;
         let entry = state.entry(host, localpart)?;
         let tokens = match client {
-            Some(client) => entry.tokens.iter().find(|(of, _)| **of == *client)?.1.clone(),
+            Some(client) => entry.tokens.iter().find(|(id, _)| **id == *client)?.1.clone(),
             None => Vec::new(),
         };
         Some((Arc::clone(&entry.login), tokens))
     }
 
-    /// Whether [`LoginCache::remembered`] gives out the accounts that it has.
+    /// Returns whether the cache is current enough for [`LoginCache::remembered`] to serve entries.
     pub(crate) fn is_trusted(&self) -> bool {
         self.state.as_ref().is_some_and(|state| state.lock().is_trusted())
     }
@@ -127,7 +128,7 @@ impl LoginCache {
         Generation(self.state.as_ref().map_or(0, |state| state.lock().generation))
     }
 
-    /// Caches data that was read after `since`, unless an account has changed since then.
+    /// Caches a login that was read after `since`, unless any account has changed in the meantime.
     pub(crate) fn insert(&self, since: Generation, host: HostId, localpart: &str, login: &Arc<Login>) {
         let Some(mut state) = self.unchanged_since(since) else {
             return;
@@ -140,6 +141,7 @@ impl LoginCache {
             entry.read_at = Instant::now();
             return;
         }
+
         if state.entries.len() >= ENTRIES_MAX {
             state.remove_half();
         }
@@ -159,15 +161,16 @@ impl LoginCache {
         );
     }
 
-    /// Remembers the tokens of a client for an outage, like [`LoginCache::insert`].
+    /// Like [`LoginCache::insert`], but caches a client's tokens for use during an outage.
     pub(crate) fn insert_tokens(&self, since: Generation, account: AccountId, client: &str, tokens: &[Token]) {
-        let Some(mut state) = self.unchanged_since(since).filter(|_| self.is_for_outages()) else {
+        if !self.is_for_outages() { return; }
+        let Some(mut state) = self.unchanged_since(since) else {
             return;
         };
         let Some(entry) = state.entries.get_mut(&account) else {
             return;
         };
-        entry.tokens.retain(|(of, _)| **of != *client);
+        entry.tokens.retain(|(id, _)| **id != *client);
         if !tokens.is_empty() {
             entry.tokens.drain(..entry.tokens.len().saturating_sub(CLIENTS_MAX - 1));
             entry.tokens.push((client.into(), tokens.to_vec()));
@@ -179,9 +182,9 @@ impl LoginCache {
         (state.generation == since.0 && state.changing == 0 && state.unfinished_at.is_none()).then_some(state)
     }
 
-    /// Removes an account that another process has changed, or may have.
+    /// Evicts an account that another process may have changed.
     pub(crate) fn forget(&self, host: HostId, localpart: &str) {
-        if let Some(state) = self.state.as_ref().filter(|_| self.is_for_outages()) {
+        if self.is_for_outages() && let Some(state) = &self.state {
             let mut state = state.lock();
             state.generation += 1;
             if let Some(account) = state.ids.get(&(host, Arc::from(localpart))).copied() {
@@ -190,7 +193,7 @@ impl LoginCache {
         }
     }
 
-    /// Removes all accounts.
+    /// Evicts all accounts.
     pub(crate) fn clear(&self) {
         self.forget_accounts([None]);
     }
@@ -203,15 +206,18 @@ impl LoginCache {
         }
     }
 
-    /// Notes that news of a change may have been lost. Nothing is remembered until the database has been asked again.
+    /// Records that a change notification may have been missed. The cache is untrusted until it catches up with the
+    /// database.
     pub(crate) fn note_gap(&self) {
         if let Some(state) = &self.state {
             state.lock().gap_at = Some(Instant::now());
         }
     }
 
-    /// Removes the accounts that other processes have changed. A query that was sent at `asked_at` has found the time of
-    /// the database, and that of the last announcement.
+    /// Evicts accounts that other processes have changed.
+    ///
+    /// `now` (the database time) and `last_change` (the time of the latest announcement) come from a query sent at
+    /// `queried_at`.
     pub(crate) async fn catch_up(
         &self,
         db: &Db,
@@ -220,12 +226,14 @@ impl LoginCache {
         last_change: Option<i64>,
     ) -> Result<(), StorageError> {
         const CHANGED: &str = "SELECT account_id FROM login_changes WHERE changed_at >= ?";
-        let Some(state) = self.state.as_ref().filter(|_| self.is_for_outages()) else {
+        if !self.is_for_outages() { return Ok(()); }
+        let Some(state) = &self.state else {
             return Ok(());
         };
+
         let known_at = state.lock().known_at.filter(|(at, _)| at.elapsed() < OUTAGE_MAX);
         let change_millis = i64::try_from(CHANGE_TIME.as_millis()).unwrap_or(i64::MAX);
-        // The clock of a new primary may be behind.
+        // After a failover, the new primary's clock may be behind.
         match known_at.map(|(_, known)| known.min(now) - change_millis) {
             None => self.clear(),
             Some(since) if last_change >= Some(since) => {
@@ -241,8 +249,8 @@ impl LoginCache {
         Ok(())
     }
 
-    /// Runs a change to one account, or with `None` to any accounts. Their cache entries are removed before and after
-    /// it.
+    /// Runs `work`, which modifies `account` (or any accounts if `None`), and evicts the affected entries both before
+    /// and after.
     pub(crate) async fn changing<T>(
         &self,
         account: Option<AccountId>,
@@ -258,23 +266,23 @@ impl LoginCache {
 
         let mut change = Change::begin(state, account);
         if let Some(db) = &self.shared {
-            // A change that is committed late is noticed like those of other processes.
+            // If the change commits late, the watcher detects it like a change from any other process.
             change.is_complete = true;
             announce(db, account).await?;
         }
         let result = work.await?;
         change.complete();
-        // The change may have taken long. And this row shows whether a failover has kept it.
+        // Announce again, since the change may have been slow. This row also reveals whether it survived a failover.
         if let Some(db) = &self.shared
             && let Err(error) = announce(db, account).await
         {
-            tracing::warn!(%error, "an account was changed, but the end of the change could not be announced");
+            tracing::warn!(%error, "failed to announce a completed account change");
         }
         Ok(result)
     }
 }
 
-/// Tells other processes that an account is about to change, and deletes old announcements.
+/// Notifies other processes of an account change and prunes old announcements.
 #[crate::boxed]
 async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageError> {
     const ANNOUNCE: Sql = Sql::differing(
@@ -286,7 +294,7 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
     const TIMES: Sql = crate::db::timed!("SELECT " now ", MIN(changed_at) FROM login_changes");
     let announcing = async {
         let times = db.row(TIMES, args![]).await?;
-        let times = times.ok_or_else(|| StorageError::corrupt("the database did not return its time"))?;
+        let times = times.ok_or_else(|| StorageError::corrupt("query for the current time returned no rows"))?;
         let (now, oldest) = (times.int(0)?, times.maybe_int(1)?);
         if oldest.is_some_and(|oldest| oldest < now - 2 * ANNOUNCEMENT_MILLIS) {
             db.execute(
@@ -328,7 +336,7 @@ impl State {
         }
     }
 
-    /// Removes the older half of the entries, to make room.
+    /// Evicts the oldest half of the entries.
     fn remove_half(&mut self) {
         let mut by_age: Vec<_> = self
             .entries
@@ -340,10 +348,11 @@ impl State {
     }
 }
 
-/// A change in progress. If it is dropped before [`Change::complete`], its outcome is unknown.
+/// Guard for a change in progress. Dropping it without calling [`Change::complete`] marks the outcome as unknown.
 struct Change<'a> {
     state: &'a Mutex<State>,
     account: Option<AccountId>,
+    /// Generation at which the change began.
     started_at: u64,
     is_complete: bool,
 }

@@ -1,4 +1,4 @@
-//! Timeout for the database operations of a login.
+//! Timeout for database operations during login.
 
 use std::time::Duration;
 
@@ -6,20 +6,21 @@ use tokio::time::timeout;
 
 use crate::StorageError;
 
-/// Longest wait for one operation. Clients give up after 15 to 30 seconds without an answer.
+/// Per-operation timeout. Clients give up after 15 to 30 seconds without a response.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a database operation of a login. While the database hangs, the client is to get an error in time, so that it
-/// can try again later.
+/// Runs a database operation under the login timeout, so that if the database hangs, the client gets a timely error and
+/// can retry later.
 ///
 /// # Errors
-/// The operation's own, or [`StorageError::Unavailable`] after five seconds. A change may still happen after that.
+/// Returns the operation's error, or [`StorageError::Unavailable`] after five seconds. A write may still take effect
+/// after the timeout.
 pub async fn within_login_timeout<T>(
     operation: impl Future<Output = Result<T, StorageError>>,
 ) -> Result<T, StorageError> {
     match timeout(LOGIN_TIMEOUT, operation).await {
         Ok(result) => result,
-        Err(_) => Err(StorageError::timed_out("no answer to a login within 5 seconds")),
+        Err(_) => Err(StorageError::timed_out("login query timed out after 5 seconds")),
     }
 }
 

@@ -1,10 +1,10 @@
-//! The account of a client that wants to log in: one query, or memory during an outage of the database.
+//! Account lookup for logins: normally a single query, with a fallback for database outages.
 //!
-//! Without the database, an account is taken from the first of these that has it:
+//! When the database is unreachable, the account comes from, in order of preference:
 //!
-//! 1. another node that still reaches the database;
-//! 2. the newest that any node has in memory (`login_cache`), if all have answered. A silent one may still reach the
-//!    database, and change the account.
+//! 1. A peer that can still reach the database.
+//! 2. The newest copy in any node's `login_cache`, but only if every peer has responded. An unresponsive peer might
+//!    still reach the database and modify the account.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use crate::{
     Account, AccountId, AccountOrigin, Accounts, Credentials, HostId, Lock, OriginKind, SourceLink, StorageError, Token,
 };
 
-/// The account data that a login needs.
+/// The account data needed to authenticate a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// The account's id.
+    /// The account being logged in to.
     pub account: AccountId,
     /// The lock that blocks logins, if any. It may have expired.
     pub lock: Option<Lock>,
@@ -35,22 +35,22 @@ pub struct Login {
     pub link: SourceLink,
     /// See [`AccountOrigin::young_until`].
     pub young_until: Option<Timestamp>,
-    /// Creation time of an account from an import or a directory, if it has never logged in here.
+    /// Creation time, if the account came from an import or a directory and has never logged in to this server.
     pub moving_in_since: Option<Timestamp>,
 }
 
 impl Login {
-    /// Returns `true` if the account is locked at the time `now`.
+    /// Returns `true` if the account is locked at `now`.
     #[must_use]
     pub fn is_locked(&self, now: Timestamp) -> bool {
         self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
     }
 }
 
-/// An account, and the valid tokens of one of its clients, the newest first.
+/// Login data together with one client's valid tokens, newest first.
 pub type LoginWithTokens = (Arc<Login>, Vec<Token>);
 
-/// Question to other nodes during an outage of the database.
+/// Request for login data, sent to peers during a database outage.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LoginQuery {
     host: i64,
@@ -59,21 +59,22 @@ pub struct LoginQuery {
     client: Option<String>,
 }
 
-/// A node's answer to a [`LoginQuery`].
+/// A peer's response to a [`LoginQuery`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LoginAnswer {
     found: Option<(Login, Vec<Token>)>,
     is_from_database: bool,
 }
 
-/// Function that asks all other nodes. They answer with [`Accounts::answer_login_query`]; `None` is a node that
-/// has not.
+/// Sends a query to all peers, which handle it with [`Accounts::answer_login_query`]. Yields `None` for each peer that
+/// did not respond.
 pub type AskNodes = Box<dyn Fn(LoginQuery) -> BoxFuture<'static, Vec<Option<LoginAnswer>>> + Send + Sync>;
 
 impl Accounts {
-    /// Finds the data for a login. With `use_cache` it may come from memory. That is faster, so an attacker who
-    /// measures the time could learn that the account exists. While a database server is away, it comes from memory
-    /// in any case.
+    /// Looks up the data needed to authenticate an account.
+    ///
+    /// With `use_cache`, the result may come from the cache, which creates a timing side channel that can reveal that
+    /// the account exists. During a database server outage, the cache is used regardless.
     #[crate::boxed]
     pub async fn for_login(
         &self,
@@ -81,13 +82,13 @@ impl Accounts {
         localpart: &str,
         use_cache: bool,
     ) -> Result<Option<Arc<Login>>, StorageError> {
-        if let Some(login) = self.logins.get(host, localpart).filter(|_| use_cache) {
+        if use_cache && let Some(login) = self.logins.get(host, localpart) {
             return Ok(Some(login));
         }
         Ok(self.find_login(host, localpart, None).await?.map(|(login, _)| login))
     }
 
-    /// Like [`Accounts::for_login`], with the tokens of a client (XEP-0484).
+    /// Like [`Accounts::for_login`], but also returns the client's tokens (XEP-0484).
     #[crate::boxed]
     pub async fn for_token_login(
         &self,
@@ -98,8 +99,8 @@ impl Accounts {
         self.find_login(host, localpart, Some(client)).await
     }
 
-    /// Returns the account if an earlier login is still valid: it exists, is not locked, and has the same password.
-    /// `credentials_version` is that of [`Login`].
+    /// Revalidates an earlier login. Returns the account if it still exists, is not locked and has the same password,
+    /// according to the `credentials_version` from the original [`Login`].
     #[crate::boxed]
     pub async fn valid_login(
         &self,
@@ -115,12 +116,12 @@ impl Accounts {
         }))
     }
 
-    /// Sets the way to the other nodes. Only the first call counts.
+    /// Installs the function used to query peers. Subsequent calls have no effect.
     pub fn connect_nodes(&self, ask: AskNodes) {
         let _ = self.ask_nodes.set(ask);
     }
 
-    /// Answers a node that cannot reach the database.
+    /// Handles a query from a peer that cannot reach the database.
     #[crate::boxed]
     pub async fn answer_login_query(&self, query: LoginQuery) -> LoginAnswer {
         let (host, localpart, client) = (
@@ -137,8 +138,8 @@ impl Accounts {
         }
     }
 
-    /// During an outage of the database: returns `true` if recent users can log in from memory, and no other node
-    /// reaches the database.
+    /// Returns `true` if, during a database outage, the cache can serve recent logins and no peer can reach the
+    /// database either.
     #[crate::boxed]
     pub async fn is_memory_the_best_source(&self) -> bool {
         let nobody = LoginQuery {
@@ -150,13 +151,13 @@ impl Accounts {
         self.logins.is_trusted() && self.ask(nobody).await.into_iter().all(lacks_database)
     }
 
-    /// Forgets what is remembered of an account for an outage, because another node may have changed it.
+    /// Evicts an account from the outage cache because a peer may have changed it.
     pub fn forget_login(&self, host: HostId, localpart: &str) {
         self.logins.forget(host, localpart);
     }
 
-    /// Notes that this node may have missed news of other nodes. If the database is away, nobody can log in from memory
-    /// until it is back.
+    /// Records that this node may have missed notifications from peers. During a database outage, this disables cached
+    /// logins until the database is reachable again.
     pub fn distrust_logins(&self) {
         self.logins.note_gap();
     }
@@ -185,15 +186,16 @@ impl Accounts {
             return Vec::new();
         };
         let answers = ask(query).await;
-        // Others can change accounts while this node is cut off. Its memory is useless if they lose the database later.
+        // Peers can modify accounts while this node is partitioned from the database, so the local cache must not be
+        // trusted if they later lose access as well.
         if answers.iter().flatten().any(|answer| answer.is_from_database) {
             self.logins.note_gap();
         }
         answers
     }
 
-    /// Runs a query, but gives up as soon as a database server is known to be away. If it is known already, the query
-    /// has a short time to find out that it is back.
+    /// Runs a query, failing as soon as the database server is known to be unreachable. During a known outage, the
+    /// query gets a short grace period to detect recovery.
     pub(crate) async fn unless_away<T>(
         &self,
         query: impl Future<Output = Result<T, StorageError>>,
@@ -204,7 +206,7 @@ impl Accounts {
         tokio::select! {
             biased;
             result = query => result,
-            () = self.db.until_away() => Err(StorageError::timed_out("it has not answered for some seconds")),
+            () = self.db.until_away() => Err(StorageError::timed_out("no response for several seconds")),
         }
     }
 
@@ -239,8 +241,9 @@ impl Accounts {
             "LEFT JOIN (SELECT id AS token, account_id AS owner, mechanism, secret, expires_at, counter, \
              created_at AS issued_at, client FROM tokens) t ON owner = id AND client = ? AND expires_at > ? "
         );
-        /// Columns of the credentials, of the origin, of the revocations version, and of the token.
+        /// Index of the first column for the credentials, origin, revocations version and token, respectively.
         const FIRST: [usize; 4] = [COLUMNS, COLUMNS + 8, COLUMNS + 11, COLUMNS + 12];
+
         let generation = self.logins.generation();
         let rows = match client {
             None => self.db.rows(FIND, args![host.get(), localpart]).await?,
@@ -251,6 +254,7 @@ impl Accounts {
             }
         };
         let Some(row) = rows.first() else { return Ok(None) };
+
         let origin = AccountOrigin::read(row, FIRST[1])?;
         let login = Arc::new(login(
             Account::read(row)?,
@@ -259,6 +263,7 @@ impl Accounts {
             row.maybe_int(FIRST[2])?.unwrap_or(0),
         ));
         self.logins.insert(generation, host, localpart, &login);
+
         let mut tokens = Vec::new();
         if let Some(client) = client {
             for row in &rows {
@@ -271,7 +276,8 @@ impl Accounts {
     }
 }
 
-/// Chooses among the answers of the other nodes and this node's memory. Fails with `error` if none can be trusted.
+/// Picks the most authoritative result from the peers' responses and the local cache. Fails with `error` if none can be
+/// trusted.
 fn best_source(
     answers: Vec<Option<LoginAnswer>>,
     remembered: Option<LoginWithTokens>,
@@ -286,9 +292,11 @@ fn best_source(
         }
         candidates.extend(found);
     }
+    if !have_all_answered { return Err(error); }
+
     let version = |(login, tokens): &LoginWithTokens| (login.credentials_version, tokens.first().map(|token| token.id));
     let newest = candidates.into_iter().max_by_key(version);
-    newest.filter(|_| have_all_answered).map(Some).ok_or(error)
+    newest.map(Some).ok_or(error)
 }
 
 fn login(

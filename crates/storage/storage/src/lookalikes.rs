@@ -1,22 +1,23 @@
-//! Detection of look-alike names (UTS #39 §4). Names that look the same have the same skeleton, which is stored and
-//! compared.
+//! Detection of look-alike (confusable) usernames (UTS #39 §4). Confusable names map to the same skeleton, which is
+//! stored with each account for comparison.
 
 use unicode_security::confusable_detection;
 
 use crate::db::{MAX_PART_BYTES, Transaction, args};
 use crate::{Accounts, HostId, StorageError};
 
-/// Unicode version of the `confusables.txt` that creates the skeletons, for example 180000 for 18.0.0.
+/// Unicode version of the `confusables.txt` used to compute skeletons, for example 180000 for 18.0.0.
 const UNICODE_VERSION: i64 = {
     let (major, minor, update) = unicode_security::UNICODE_VERSION;
     (major * 10_000 + minor * 100 + update) as i64
 };
 
-/// Accounts processed per transaction. Small enough that other transactions do not wait long.
+/// Accounts processed per transaction, kept small to avoid blocking other transactions for long.
 const BATCH_SIZE: i64 = 200;
 
-/// The skeleton of a prepared localpart (UTS #39 §4, `skeleton(X)`). It is not meant for people: `m` becomes `rn`. It
-/// is cut after 1,023 bytes, so that it fits into the database's index.
+/// Computes the skeleton of a normalized localpart (UTS #39 §4, `skeleton(X)`).
+///
+/// The result is not meant for display (`m` becomes `rn`), and is truncated to 1,023 bytes to fit the database index.
 #[must_use]
 pub fn skeleton(localpart: &str) -> String {
     let mut skeleton = String::with_capacity(localpart.len());
@@ -30,7 +31,7 @@ pub fn skeleton(localpart: &str) -> String {
 }
 
 impl Accounts {
-    /// Finds an account of the host whose name looks like this one. Prefers the account with exactly this name.
+    /// Finds an account on `host` whose name is confusable with `localpart`, preferring an exact match.
     #[crate::boxed]
     pub async fn find_lookalike(&self, host: HostId, localpart: &str) -> Result<Option<String>, StorageError> {
         let look = skeleton(localpart);
@@ -38,8 +39,8 @@ impl Accounts {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Stores the skeletons that are missing or were created with an older version of Unicode. Works in batches.
-    /// Returns the number of updated accounts.
+    /// Computes, in batches, any skeletons that are missing or based on an older Unicode version. Returns the number of
+    /// accounts updated.
     #[crate::boxed]
     pub async fn update_skeletons(&self) -> Result<u64, StorageError> {
         const GET_VERSION: &str = "SELECT value FROM counters WHERE name = 'lookalikes'";
@@ -98,9 +99,9 @@ impl Accounts {
 
 const SET: &str = "UPDATE accounts SET skeleton = ? WHERE id = ?";
 
-/// Adds a batch of missing skeletons for a host. Returns their number; 0 if none is missing.
+/// Backfills one batch of a host's missing skeletons. Returns the number added, which is 0 once none are missing.
 pub(crate) async fn add_missing_skeletons(tx: &mut Transaction, host: HostId) -> Result<u64, StorageError> {
-    // No ORDER BY: sorting a million rows by id would take long.
+    // No `ORDER BY`, since sorting a million rows by ID would be slow.
     const SOME: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? AND skeleton IS NULL LIMIT ?";
     let rows = tx.rows(SOME, args![host.get(), BATCH_SIZE]).await?;
     for row in &rows {
@@ -113,7 +114,7 @@ pub(crate) async fn add_missing_skeletons(tx: &mut Transaction, host: HostId) ->
 const ALIKE: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND skeleton = ? \
                      ORDER BY CASE WHEN localpart = ? THEN 0 ELSE 1 END, id LIMIT 1";
 
-/// Like [`Accounts::find_lookalike`], in a transaction. `look` is the skeleton of the localpart.
+/// Like [`Accounts::find_lookalike`], but runs in a transaction and takes the precomputed skeleton.
 pub(crate) async fn find_lookalike(
     tx: &mut Transaction,
     host: HostId,
@@ -135,7 +136,7 @@ mod tests {
             // Cyrillic о and е, Greek ο.
             ("romeo", "r\u{43e}m\u{435}o", true),
             ("romeo", "rome\u{3bf}", true),
-            // Only Cyrillic letters.
+            // Entirely Cyrillic.
             ("\u{440}\u{430}\u{443}\u{440}\u{430}\u{4cf}", "paypal", true),
             // Within ASCII.
             ("modern", "modem", true),
@@ -159,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_skeleton_has_a_maximum_length() {
-        // Characters such as U+33A8 become several characters each.
+        // Some characters, such as U+33A8, expand to several.
         for name in ["m".repeat(1023), "\u{fdfa}".repeat(341), "\u{33a8}".repeat(341)] {
             let look = skeleton(&name);
             assert!(

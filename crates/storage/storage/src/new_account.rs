@@ -1,4 +1,4 @@
-//! Creation of accounts, with a check for look-alike names.
+//! Account creation, including the check for look-alike names.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -16,37 +16,37 @@ use crate::{
 /// An account to be created.
 #[derive(Debug, Clone, Copy)]
 pub struct NewAccount<'a> {
-    /// The host.
+    /// The virtual host to create the account on.
     pub host: HostId,
-    /// The prepared localpart of its JID.
+    /// The normalized localpart of the account's JID.
     pub localpart: &'a str,
     /// The SCRAM keys.
     pub credentials: &'a Credentials,
-    /// A lock that applies from the start.
+    /// If set, the account is created locked.
     pub lock: Option<&'a Lock>,
-    /// Rule for names that look like an existing one on the same host.
+    /// Policy for names that are confusable with an existing one on the same host.
     pub lookalikes: Lookalikes,
-    /// SHA-256 of the token of an [`Invitation`](crate::Invitation) that the new account uses.
+    /// SHA-256 hash of the [`Invitation`](crate::Invitation) token to redeem.
     pub invitation: Option<&'a [u8]>,
-    /// Its tie to a source of accounts.
+    /// The account's link to an authentication backend.
     pub link: Option<&'a SourceLink>,
-    /// Data that the account has from the start.
+    /// Initial roster, blocklist and vCard.
     pub data: Option<&'a NewAccountData<'a>>,
-    /// Its vCard, if `data` has none. Only [`Accounts::add`] stores it.
+    /// Initial vCard, for use when `data` has none. Only [`Accounts::add`] stores it.
     pub card: Option<&'a NewCard>,
-    /// The way in which it is created.
+    /// How the account is being created.
     pub source: OriginKind,
-    /// Set if its user creates it.
+    /// Set for self-registration.
     pub registration: Option<&'a NewRegistration<'a>>,
 }
 
-/// Rule for names that look like an existing one (UTS #39).
+/// Policy for names that are confusable with an existing one (UTS #39).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Lookalikes {
-    /// They are allowed.
+    /// Confusable names are allowed.
     #[default]
     Allowed,
-    /// They are refused. If two such names are created at the same time, only one succeeds.
+    /// Confusable names are rejected. If two are created concurrently, only one succeeds.
     Refused,
 }
 
@@ -55,15 +55,15 @@ pub enum Lookalikes {
 pub enum Creation {
     /// The account was created.
     Made(AccountId),
-    /// The host has an account with this name.
+    /// An account with this name already exists on the host.
     Taken,
-    /// The host has an account with a look-alike name. Contains its localpart.
+    /// The name is confusable with this existing localpart on the host.
     LooksLike(String),
-    /// An invitation reserves the name for somebody else, or a deleted account had it.
+    /// The name is reserved by another user's invitation, or belonged to a deleted account.
     Reserved,
     /// The invitation was revoked or used up in the meantime, or is for another name.
     NotInvited,
-    /// There are too many registrations.
+    /// A registration limit has been reached.
     TooMany(RegistrationLimit),
 }
 
@@ -77,7 +77,7 @@ impl Creation {
 }
 
 impl<'a> NewAccount<'a> {
-    /// A new account that an administrator creates, without a lock. Look-alike names are allowed.
+    /// Describes an unlocked account created by an administrator, with look-alike names allowed.
     #[must_use]
     pub const fn open(host: HostId, localpart: &'a str, credentials: &'a Credentials) -> Self {
         Self {
@@ -95,12 +95,12 @@ impl<'a> NewAccount<'a> {
         }
     }
 
-    /// The localpart, if it is not too long.
+    /// Returns the localpart, or an error if it is too long.
     pub(crate) fn checked_localpart(&self) -> Result<&'a str, StorageError> {
         key(StaticText("the localpart, in bytes,"), self.localpart, MAX_PART_BYTES)
     }
 
-    /// Parameters of [`INSERT`]. `look` is the skeleton of the localpart.
+    /// Returns the bind parameters for [`INSERT`].
     pub(crate) fn values<'v>(&'v self, look: &'v str, now: Timestamp) -> [Value<'v>; 19] {
         let source = self.link.and_then(|link| link.source.as_deref());
         let [a, b, c, d, e, f, g, h] = self.credentials.values();
@@ -128,7 +128,7 @@ impl<'a> NewAccount<'a> {
     }
 }
 
-/// Adds an account. Its last parameters are those of [`Credentials::values`].
+/// Inserts an account. The trailing parameters come from [`Credentials::values`].
 pub(crate) const INSERT: InsertRows = insert_rows!(
     "INSERT INTO accounts (host_id, localpart, skeleton, created_at, locked, lock_reason, locked_until, in_directory, \
      source_name, source_data, display_name, sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
@@ -137,8 +137,7 @@ pub(crate) const INSERT: InsertRows = insert_rows!(
 );
 
 impl Accounts {
-    /// Creates an account without a lock. Look-alike names are allowed. Returns `None` if the name is taken or
-    /// reserved.
+    /// Creates an unlocked account, allowing look-alike names. Returns `None` if the name is taken or reserved.
     #[crate::boxed]
     pub async fn create(
         &self,
@@ -149,13 +148,14 @@ impl Accounts {
         Ok(self.add(&NewAccount::open(host, localpart, credentials)).await?.id())
     }
 
-    /// Creates an account with its data in one transaction. If it has an invitation, that is used, and the account joins
-    /// its groups.
+    /// Creates an account and its initial data atomically. If there is an invitation, redeems it and adds the account
+    /// to the invitation's groups.
     pub async fn add(&self, new: &NewAccount<'_>) -> Result<Creation, StorageError> {
         let localpart = new.checked_localpart()?;
         Box::pin(self.wait_for_quarantine(new.host, &[localpart])).await?;
         let look = skeleton(localpart);
         let now = self.clock.now();
+
         let mut tx = self.db.begin().await?;
         if new.registration.is_some() {
             registrations::lock_registrations(&mut tx).await?;
@@ -181,6 +181,7 @@ impl Accounts {
                 });
             }
         }
+
         let added = tx.execute(INSERT.one, &new.values(&look, now)).await;
         if let Err(error) = added {
             drop(tx);
@@ -195,12 +196,13 @@ impl Accounts {
             )
             .await?;
         let id = row
-            .ok_or_else(|| StorageError::corrupt("an account is missing right after its creation"))?
+            .ok_or_else(|| StorageError::corrupt("account not found immediately after creation"))?
             .account(0)?;
-        // After the insert, which waits for the deletion of an account with this name.
+        // This check must follow the insert, which waits for any concurrent deletion of an account with the same name.
         if let Some(refusal) = Box::pin(registrations::refusal(&mut Reader::Transaction(&mut tx), new, now)).await? {
             return Ok(refusal);
         }
+
         tx.execute(account_origins::INSERT.one, &new.origin_values(id)).await?;
         Box::pin(registrations::record(&mut tx, new, id, now)).await?;
         if let Some(version) = groups_version {
@@ -224,8 +226,7 @@ impl Accounts {
     }
 }
 
-/// Locks the names of a host, so that only one transaction at a time can create accounts there: the database itself does
-/// not detect look-alike names as duplicates.
+/// Serializes account creation on a host, since the database does not treat look-alike names as duplicates.
 pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(), StorageError> {
     const LOCK_HOST: Sql = Sql::locking(
         "SELECT (SELECT a.id FROM accounts a WHERE a.host_id = ? AND a.skeleton IS NULL LIMIT 1) FROM hosts WHERE id = ?",
@@ -236,7 +237,7 @@ pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(),
         return Ok(());
     }
 
-    // Servers of an older version create accounts without a skeleton. Right after an upgrade there may be more than
-    // this call handles.
+    // Nodes running an older release create accounts without a skeleton. Right after an upgrade, this single batch may
+    // not cover them all.
     add_missing_skeletons(tx, host).await.map(|_| ())
 }

@@ -1,4 +1,4 @@
-//! Data that new accounts have from the start: their rosters, block lists and vCards.
+//! Initial data for new accounts: rosters, blocklists and vCards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,20 +8,20 @@ use crate::db::{InsertRows, MAX_JID_BYTES, Transaction, Value, insert_rows, key}
 use crate::roster::first_version;
 use crate::{AccountId, ListQuota, PersonNames, RosterItem, StorageError, blocking, roster, roster_row};
 
-/// Data of a new account. It is stored in the transaction that creates the account.
+/// Initial data, stored in the same transaction that creates the account.
 #[derive(Debug, Clone, Copy)]
 pub struct NewAccountData<'a> {
-    /// The roster. Of several items with one JID, the last one counts.
+    /// Roster items. If a JID appears more than once, the last item wins.
     pub contacts: &'a [RosterItem],
-    /// Quota of the roster.
+    /// Size limits for `contacts`.
     pub contacts_quota: ListQuota,
-    /// Addresses on the block list.
+    /// JIDs on the blocklist.
     pub blocked: &'a [String],
-    /// Quota of the block list.
+    /// Size limits for `blocked`.
     pub blocked_quota: ListQuota,
-    /// The vCard.
+    /// The serialized vCard.
     pub card: Option<&'a [u8]>,
-    /// The names in the vCard, for searches.
+    /// Names extracted from the vCard, for user search.
     pub names: Option<&'a PersonNames>,
 }
 
@@ -33,7 +33,7 @@ const CONTACTS: InsertRows = insert_rows!(roster_row::insert!(), roster_row::row
 const BLOCKED: InsertRows = insert_rows!("INSERT INTO blocked (account_id, jid) VALUES ", "(?, ?)");
 
 impl Transaction {
-    /// Stores the data of accounts that this transaction has created.
+    /// Stores the initial data for accounts created in this transaction.
     pub(crate) async fn add_data(&mut self, accounts: &[(AccountId, &NewAccountData<'_>)]) -> Result<(), StorageError> {
         self.add_rosters(accounts).await?;
         let mut blocked: Vec<[Value<'_>; 2]> = Vec::new();
@@ -91,7 +91,7 @@ impl Transaction {
 impl<'a> NewAccountData<'a> {
     fn unique_contacts(&self) -> Result<Vec<&'a RosterItem>, StorageError> {
         for item in self.contacts {
-            key(StaticText("the contact's address, in bytes,"), &item.jid, MAX_JID_BYTES)?;
+            key(StaticText("the contact JID, in bytes,"), &item.jid, MAX_JID_BYTES)?;
         }
         let unique: BTreeMap<&str, &RosterItem> = self.contacts.iter().map(|item| (item.jid.as_str(), item)).collect();
         let bytes: usize = unique.values().map(|item| item.size()).sum();
@@ -101,7 +101,7 @@ impl<'a> NewAccountData<'a> {
 
     fn unique_blocked(&self) -> Result<BTreeSet<&'a str>, StorageError> {
         for jid in self.blocked {
-            key(StaticText("the blocked address, in bytes,"), jid, MAX_JID_BYTES)?;
+            key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
         }
         let unique: BTreeSet<&str> = self.blocked.iter().map(String::as_str).collect();
         let bytes: usize = unique.iter().map(|jid| jid.len()).sum();

@@ -1,4 +1,4 @@
-//! Creation of many accounts in one transaction. With a transaction for each, every account waits for the disk.
+//! Bulk account creation in a single transaction, which avoids one disk sync per account.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,11 +14,13 @@ use crate::{
 };
 
 impl Accounts {
-    /// Creates accounts of one host in one transaction. Returns the id of each account. `None` if an account was not
-    /// created: then [`add`](Self::add) creates it alone, or tells why it cannot.
+    /// Creates several accounts on one host in a single transaction and returns their IDs.
+    ///
+    /// An entry is `None` if that account was not created. Pass it to [`add`](Self::add), which either creates it or
+    /// reports the reason.
     pub async fn add_many(&self, new: &[NewAccount<'_>]) -> Result<Vec<Option<AccountId>>, StorageError> {
         match Box::pin(self.try_add_many(new)).await {
-            // The database refuses one of the accounts, or another transaction was in the way.
+            // The database rejected one of the accounts, or the transaction conflicted with another.
             Err(error) if error.is_collision() || !error.is_transient() => Ok(vec![None; new.len()]),
             result => result,
         }
@@ -32,6 +34,7 @@ impl Accounts {
         self.wait_for_quarantine(host, &localparts).await?;
         let now = self.clock.now();
         let looks: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
+
         let mut tx = self.db.begin().await?;
         let is_free = check_names(&mut tx, host, new, &looks, now).await?;
         let free = new.iter().zip(&looks).zip(&is_free).filter(|(_, is_free)| **is_free);
@@ -39,10 +42,12 @@ impl Accounts {
         if rows.is_empty() {
             return Ok(vec![None; new.len()]);
         }
+
         tx.insert_rows(INSERT, &rows).await?;
         let ids = find_ids(&mut tx, host, new).await?;
-        let id = |(new, is_free): (&NewAccount<'_>, &bool)| ids.get(new.localpart).copied().filter(|_| *is_free);
+        let id = |(new, is_free): (&NewAccount<'_>, &bool)| { if *is_free { ids.get(new.localpart).copied() } else { None } };
         let ids: Vec<Option<AccountId>> = new.iter().zip(&is_free).map(id).collect();
+
         let origins = new
             .iter()
             .zip(&ids)
@@ -55,6 +60,7 @@ impl Accounts {
             .filter_map(|(new, id)| (*id).zip(new.data))
             .collect();
         tx.add_data(&data).await?;
+
         for id in ids.iter().flatten() {
             self.log
                 .events
@@ -66,8 +72,8 @@ impl Accounts {
     }
 }
 
-/// Returns for each account whether it can be created: nobody has its name or, if that matters, one that looks like it,
-/// and the name is not reserved. Registrations and invitations are left to [`Accounts::add`].
+/// Returns, for each account, whether its name is available: not taken, not reserved and, where its policy requires,
+/// not confusable with another. Registrations and invitations are left to [`Accounts::add`].
 async fn check_names(
     tx: &mut Transaction,
     host: HostId,
@@ -87,11 +93,12 @@ async fn check_names(
     let localparts: Vec<&str> = localparts.collect::<Result<_, _>>()?;
     let reserved: HashSet<String> = reserved_names(tx, host, &localparts, now).await?;
     let skeletons: Vec<&str> = looks.iter().map(String::as_str).collect();
-    // Names by their skeleton. Those of the new accounts are added.
+    // Taken names by skeleton. Accepted names are added below, to catch conflicts within the batch.
     let mut taken: HashMap<String, Vec<String>> = HashMap::new();
     for row in tx.rows_of_names(ALIKE, args![host.get()], &skeletons).await? {
         taken.entry(row.text(0)?).or_default().push(row.text(1)?);
     }
+
     let mut is_free = Vec::with_capacity(new.len());
     for (new, look) in new.iter().zip(looks) {
         let alike = taken.entry(look.clone()).or_default();
@@ -108,7 +115,7 @@ async fn check_names(
     Ok(is_free)
 }
 
-/// Ids of accounts by their localparts.
+/// Returns a map from localpart to account ID.
 async fn find_ids(
     tx: &mut Transaction,
     host: HostId,

@@ -1,5 +1,5 @@
-//! History of each server's resource usage and traffic, one sample per minute. It survives restarts, and any node can
-//! show it.
+//! Per-node resource usage and traffic history, sampled once a minute. It is stored in the database so that it survives
+//! restarts and any node can display it.
 
 use std::time::Duration;
 
@@ -9,41 +9,41 @@ use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{Cutoff, StorageError};
 
-/// A sample of a server's resource usage and traffic.
+/// A sample of a node's resource usage and traffic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeSample {
-    /// Time of the sample, UTC.
+    /// When the sample was taken.
     pub at: Timestamp,
     /// Resident memory, in bytes.
     pub memory_bytes: i64,
     /// CPU time since the previous sample, in thousandths of one core.
     pub cpu_permille: i64,
-    /// Tasks of the tokio runtime.
+    /// Number of Tokio tasks.
     pub tasks: i64,
-    /// Threads.
+    /// Number of OS threads.
     pub threads: i64,
-    /// Open files and sockets.
+    /// Number of open file descriptors, including sockets.
     pub descriptors: i64,
-    /// Client connections.
+    /// Number of client connections.
     pub connections: i64,
-    /// Client sessions.
+    /// Number of client sessions.
     pub sessions: i64,
-    /// Stanzas from clients since the previous sample.
+    /// Stanzas received from clients since the previous sample.
     pub stanzas_in: i64,
-    /// Stanzas to clients since the previous sample.
+    /// Stanzas sent to clients since the previous sample.
     pub stanzas_out: i64,
-    /// Average time that a task waited for the processor.
+    /// Average time that tasks spent waiting for a CPU.
     pub processor_wait_micros: i64,
-    /// Average wait for the database.
+    /// Average time spent waiting for the database.
     pub database_wait_micros: i64,
 }
 
-/// Maximum number of samples per query: two days.
+/// Maximum number of samples per query (two days' worth).
 const SAMPLES_MAX: i64 = 2_880;
-/// Maximum number of averages per query: enough for the charts of 250 servers.
+/// Maximum number of averages per query, enough to chart 250 nodes.
 const AVERAGES_MAX: i64 = 50_000;
 
-// Averages of each server in each slot. The columns are those of `NodeSample::read`, and the server's key.
+// Selects averages per node and time slot: the columns expected by `NodeSample::read`, followed by the node key.
 macro_rules! averages {
     ($divided_by:literal, $integer:literal) => {
         averages!($divided_by, $integer, "memory_bytes" "cpu_permille" "tasks" "threads" "descriptors" "connections"
@@ -59,7 +59,7 @@ macro_rules! averages {
     };
 }
 
-/// The samples of all servers that share the database.
+/// Stores the samples of all nodes that share the database.
 #[derive(Clone)]
 pub struct NodeHistory {
     pub(crate) db: Db,
@@ -70,7 +70,7 @@ impl NodeHistory {
         Self { db }
     }
 
-    /// Stores a sample. Does nothing if the server has a sample with the same time.
+    /// Stores a sample, unless the node already has one with the same timestamp.
     #[crate::boxed]
     pub async fn add(&self, server_key: &str, sample: &NodeSample) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
@@ -100,8 +100,7 @@ impl NodeHistory {
         self.db.execute(ADD, values).await.map(|_| ())
     }
 
-    /// Reads the samples of a server since `from`, the oldest first. If there are too
-    /// many, returns the newest ones.
+    /// Returns a node's samples since `from`, oldest first. If there are too many, only the most recent are returned.
     #[crate::boxed]
     pub async fn since(&self, server_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
         const SINCE: &str = "SELECT at, memory_bytes, cpu_permille, tasks, threads, descriptors, connections, sessions, \
@@ -111,8 +110,10 @@ impl NodeHistory {
         rows.iter().rev().map(NodeSample::read).collect()
     }
 
-    /// Reads the averages of all servers from `from` to `until`, each with the key of its server: one for each `step`
-    /// in which the server has samples, with the time at which the step begins. The oldest is first.
+    /// Returns per-node averages between `from` and `until` as `(node key, sample)` pairs, oldest first.
+    ///
+    /// There is one entry for each `step`-long interval in which a node has samples, timestamped with the interval's
+    /// start.
     #[crate::boxed]
     pub async fn averages(
         &self,
@@ -139,7 +140,7 @@ impl NodeHistory {
         rows.iter().map(read).collect()
     }
 
-    /// Reads the time of the first sample of any server since `from`.
+    /// Returns the time of the earliest sample from any node at or after `from`.
     #[crate::boxed]
     pub async fn first_since(&self, from: Timestamp) -> Result<Option<Timestamp>, StorageError> {
         let first = "SELECT at FROM node_history WHERE at >= ? ORDER BY at LIMIT 1";
@@ -150,8 +151,7 @@ impl NodeHistory {
             .transpose()
     }
 
-    /// Deletes the samples of all servers from before `before`, and the outages that began before it. Returns the
-    /// number of samples.
+    /// Deletes all samples taken, and all outages that began, before the cutoff. Returns the number of samples deleted.
     #[crate::boxed]
     pub async fn prune(&self, before: Cutoff) -> Result<u64, StorageError> {
         let prune = "DELETE FROM cluster_outages WHERE began_at < ?";

@@ -1,36 +1,36 @@
-//! Times in which a server did not serve clients.
+//! Node outage history.
 //!
-//! The registry of servers records most of them: a server that stops removes its row, so a row that another process
-//! replaces belongs to a server that has failed. The other servers record what they see before that.
+//! The node registry records most outages: a node removes its row on a clean shutdown, so a row that gets replaced by
+//! another process indicates a failure. Until then, peers record the outages they observe.
 
 use jiff::Timestamp;
 
 use crate::db::{Row, Sql, Transaction, args, timed};
 use crate::{NodeHistory, StorageError};
 
-/// A time in which a server did not serve clients.
+/// A period during which a node was not serving clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeOutage {
-    /// Key of the server, which stays the same after a restart.
+    /// The node's key, which is stable across restarts.
     pub server_key: String,
-    /// Its name at that time.
+    /// The node's name at the time.
     pub name: String,
-    /// The cause.
+    /// Whether the node stopped, failed or was partitioned.
     pub cause: OutageCause,
-    /// Its last heartbeat before the outage.
+    /// Time of the last heartbeat before the outage.
     pub began_at: Timestamp,
-    /// `None` until the server is back.
+    /// `None` while the outage is ongoing.
     pub ended_at: Option<Timestamp>,
 }
 
 /// Cause of an outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutageCause {
-    /// The server was stopped or restarted.
+    /// The node was stopped or restarted.
     Stopped = 0,
-    /// Its heartbeats ended without a stop.
+    /// The node stopped sending heartbeats without shutting down cleanly.
     Failed = 1,
-    /// It ran, but had no contact with the cluster.
+    /// The node was running but partitioned from the cluster.
     CutOff = 2,
 }
 
@@ -38,8 +38,8 @@ pub enum OutageCause {
 const OUTAGES_MAX: i64 = 200;
 
 impl NodeHistory {
-    /// Records that the registered processes with these IDs do not serve clients. Ends the outages of all servers
-    /// that are not cut off and have sent a heartbeat within the last `silent_millis`.
+    /// Opens an outage for each registry ID in `failed`, and closes the outages of all nodes that are not partitioned
+    /// and have sent a heartbeat within `timeout_millis`.
     #[crate::boxed]
     pub async fn record_outages(&self, failed: &[(u64, OutageCause)], silent_millis: i64) -> Result<(), StorageError> {
         const END: Sql = timed!("UPDATE cluster_outages SET ended_at = " now " WHERE ended_at IS NULL AND server_key IN \
@@ -53,7 +53,7 @@ impl NodeHistory {
         Ok(())
     }
 
-    /// Reads the latest 200 outages that had not ended before `from`, the newest first.
+    /// Returns the 200 most recent outages that are ongoing or ended at or after `from`, newest first.
     #[crate::boxed]
     pub async fn outages(&self, from: Timestamp) -> Result<Vec<NodeOutage>, StorageError> {
         const LIST: &str = "SELECT server_key, name, cause, began_at, ended_at FROM cluster_outages \
@@ -63,7 +63,7 @@ impl NodeHistory {
     }
 }
 
-/// Begins an outage of the registered process with this ID, unless its server has one.
+/// Opens an outage for the node with this registry ID, unless one is already open.
 pub(crate) async fn begin(tx: &mut Transaction, id: i64, cause: OutageCause) -> Result<(), StorageError> {
     const FIND: &str = "SELECT server_key, heartbeat_at, name FROM cluster_node WHERE id = ? AND NOT EXISTS \
                         (SELECT 1 FROM cluster_outages \
@@ -81,7 +81,7 @@ pub(crate) async fn begin(tx: &mut Transaction, id: i64, cause: OutageCause) -> 
     tx.execute(ADD, values).await.map(|_| ())
 }
 
-/// Ends the outage of the server with this key, if it has one.
+/// Closes the node's open outage, if any.
 pub(crate) async fn end(tx: &mut Transaction, server_key: &str) -> Result<(), StorageError> {
     const END: Sql = timed!("UPDATE cluster_outages SET ended_at = " now " WHERE server_key = ? AND ended_at IS NULL");
     tx.execute(END, args![server_key]).await.map(|_| ())

@@ -1,4 +1,4 @@
-//! Database URL and limits.
+//! Storage options and database URL parsing.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -16,36 +16,39 @@ use crate::{Clock, StorageError, SystemClock};
 /// Options for [`crate::Storage::open`].
 #[derive(Clone)]
 pub struct Options {
-    /// Database URL: `sqlite:data/hearth.db`, `sqlite::memory:`, `postgres://…` or `mysql://…`. A database server
-    /// on another machine must have a trusted certificate, unless `sslmode` or `ssl-mode` in the URL says otherwise.
-    /// It may have several hosts, separated by commas: the one that accepts writes is used.
+    /// Database URL: `sqlite:data/hearth.db`, `sqlite::memory:`, `postgres://…` or `mysql://…`.
+    ///
+    /// A database server on another machine must present a trusted certificate, unless `sslmode` or `ssl-mode`
+    /// overrides this. The URL may list several comma-separated hosts, in which case the one that accepts writes is
+    /// used.
     pub url: String,
-    /// Maximum number of all connections to PostgreSQL or MySQL; at least [`Options::CONNECTIONS_MIN`].
-    /// SQLite always has one writer and [`Options::SQLITE_READERS`] readers.
+    /// Maximum total number of connections to PostgreSQL or MySQL; at least [`Options::CONNECTIONS_MIN`]. SQLite always
+    /// uses one writer and [`Options::SQLITE_READERS`] readers.
     pub max_connections: u32,
-    /// Maximum number of messages that wait to be written. Above it, new messages are refused for a while.
+    /// Capacity of the message log's write queue, in messages. New messages are rejected while it is full.
     pub log_queue_rows: usize,
-    /// Maximum size of all messages that wait to be written, in bytes.
+    /// Capacity of the message log's write queue, in bytes.
     pub log_queue_bytes: usize,
-    /// This node's number in message ids (12 bits).
+    /// The 12-bit node number embedded in message IDs.
     pub node: u16,
-    /// Caches credentials in memory. Has an effect only with SQLite. Set it only if no other process, and no other
-    /// [`Storage`](crate::Storage), writes to the database: their changes to accounts would not be noticed.
+    /// Whether to cache credentials in memory (SQLite only). Enable this only if no other process or
+    /// [`Storage`](crate::Storage) instance writes to the database, since their account changes would go unnoticed.
     pub cache_logins: bool,
     /// Source of the current time.
     pub clock: Arc<dyn Clock>,
 }
 
 impl Options {
-    /// Number of SQLite connections that only read.
+    /// Number of read-only SQLite connections.
     pub const SQLITE_READERS: usize = 4;
 
-    /// Smallest number of connections to a database server: two for the cluster, one for messages, two for the rest.
+    /// Minimum number of connections to a database server: two for clustering, one for the message log and two for
+    /// everything else.
     pub const CONNECTIONS_MIN: u32 = 5;
-    /// Usual number of them. Twelve servers fit into the 100 connections that PostgreSQL allows by default.
+    /// Default number of connections. Twelve nodes fit within PostgreSQL's default limit of 100.
     pub const CONNECTIONS: u32 = 8;
 
-    /// Default options for the database at `url`.
+    /// Creates default options for the database at `url`.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
@@ -58,7 +61,7 @@ impl Options {
         }
     }
 
-    /// `host:port` of each database server in the URL. Empty for a file, a Unix socket or a URL that is not valid.
+    /// Returns the `host:port` of each database server in the URL. Empty for a file, a Unix socket or an invalid URL.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let Ok(Target::Servers(endpoints)) = self.url.parse() else {
@@ -68,7 +71,7 @@ impl Options {
         by_network.map(Endpoint::address).collect()
     }
 
-    /// SQLite's file; `None` for other databases and for an in-memory one.
+    /// Returns the path of the SQLite file, or `None` for in-memory and other databases.
     pub(crate) fn file(&self) -> Option<PathBuf> {
         match self.url.parse() {
             Ok(Target::SqliteFile(path)) => Some(path),
@@ -78,7 +81,7 @@ impl Options {
 }
 
 impl fmt::Debug for Options {
-    /// Leaves out the URL: it may contain a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = self.url.split(':').next().unwrap_or_default();
         f.debug_struct("Options")
@@ -91,16 +94,16 @@ impl fmt::Debug for Options {
 /// Supported databases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DatabaseKind {
-    /// SQLite, in a file or in memory. Only one server can use it.
+    /// SQLite, in a file or in memory. Limited to a single node.
     Sqlite,
-    /// PostgreSQL, or a database with a compatible protocol.
+    /// PostgreSQL or a wire-compatible database.
     Postgres,
     /// MySQL or MariaDB.
     Mysql,
 }
 
 impl DatabaseKind {
-    /// The kind of database in a URL; `None` if its scheme is unknown.
+    /// Determines the database kind from a URL's scheme. Returns `None` for an unknown scheme.
     #[must_use]
     pub fn of(url: &str) -> Option<Self> {
         match url.split_once(':')?.0 {
@@ -111,7 +114,7 @@ impl DatabaseKind {
         }
     }
 
-    /// The scheme in URLs.
+    /// Returns the canonical URL scheme.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -121,7 +124,7 @@ impl DatabaseKind {
         }
     }
 
-    /// Returns `true` if servers on several machines can share the database.
+    /// Returns `true` if nodes on different machines can share the database.
     #[must_use]
     pub fn is_shared(self) -> bool {
         self != Self::Sqlite
@@ -133,7 +136,7 @@ impl DatabaseKind {
 pub(crate) enum Target {
     SqliteFile(PathBuf),
     SqliteMemory,
-    /// The hosts of a database server, at least one.
+    /// One or more database server endpoints.
     Servers(Vec<Endpoint>),
 }
 
@@ -141,7 +144,7 @@ impl FromStr for Target {
     type Err = StorageError;
 
     fn from_str(url: &str) -> Result<Self, StorageError> {
-        let (scheme, rest) = url.split_once(':').ok_or_else(|| bad(&text!("it has no scheme")))?;
+        let (scheme, rest) = url.split_once(':').ok_or_else(|| bad(&text!("missing scheme")))?;
         match DatabaseKind::of(url) {
             Some(DatabaseKind::Sqlite) => sqlite(rest),
             Some(kind) => {
@@ -162,25 +165,28 @@ impl FromStr for Target {
     }
 }
 
-/// Splits a URL with several hosts, as libpq has them: `postgres://user@one:5432,other:5432/database`.
+/// Splits a libpq-style multi-host URL such as `postgres://user@one:5432,other:5432/database` into one URL per host.
 fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
     let begin = url.find("//").map_or(0, |slashes| slashes + 2);
     let end = url[begin..].find(['/', '?', '#']).map_or(url.len(), |end| begin + end);
     let (path, parameters) = url[end..].split_once('?').unwrap_or((&url[end..], ""));
-    // Otherwise a part of the password would count as a host, and appear in errors; or a host would be ignored.
+    // Reject ambiguous URLs, where a host would be ignored or part of the password would be parsed as a host and leak
+    // into errors.
     let has_second_user = url[begin..end].split(',').filter(|part| part.contains('@')).count() > 1;
     let has_list_as_parameter = parameters
         .split('&')
         .any(|it| it.starts_with("host=") && it.contains(','));
     if path.contains('@') || path.contains("://") || has_second_user || has_list_as_parameter {
         return Err(bad(&text!(
-            "write several hosts as user:password@one,other/database, and /, @ and # in a password as %2F, %40 and %23"
+            "specify multiple hosts as user:password@host1,host2/database, and encode /, @ and # in a password as \
+             %2F, %40 and %23"
         )));
     }
+
     let begin = url[begin..end].rfind('@').map_or(begin, |at| begin + at + 1);
     let hosts: Vec<&str> = url[begin..end].split(',').collect();
     if hosts.len() > 1 && hosts.contains(&"") {
-        return Err(bad(&text!("one of its hosts is empty")));
+        return Err(bad(&text!("the host list contains an empty entry")));
     }
     Ok(hosts
         .iter()
@@ -190,7 +196,7 @@ fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
 
 fn postgres(url: &str) -> Result<Endpoint, StorageError> {
     let (address, parameters) = url.split_once('?').unwrap_or((url, ""));
-    // The driver does not know these. Hearth always looks for the host that accepts writes.
+    // The driver does not support these parameters. Hearth always selects the host that accepts writes.
     let is_ours =
         |parameter: &&str| parameter.starts_with("pooling=") || parameter.starts_with("target_session_attrs=");
     let (ours, others): (Vec<&str>, Vec<&str>) = parameters.split('&').partition(is_ours);
@@ -200,7 +206,8 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
     {
         return Err(bad(&text!("the pooling parameter accepts only the value session")));
     }
-    // The driver ignores a parameter that it does not know, and logs its value.
+
+    // The driver logs the values of unknown parameters, so drop any that look like secrets.
     let is_unknown_secret = |parameter: &&str| {
         let name = parameter.split('=').next().unwrap_or_default();
         name != "password"
@@ -209,9 +216,10 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
                 .any(|word| name.to_lowercase().contains(word))
     };
     let others: Vec<&str> = others.into_iter().filter(|it| !is_unknown_secret(it)).collect();
+
     let url = format!("{address}?{}", others.join("&"));
     let options: PgConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
-    // PgBouncer refuses a client that sets `extra_float_digits`. No column has a floating-point number.
+    // PgBouncer rejects clients that set `extra_float_digits`, and the schema has no floating-point columns anyway.
     let options = options.application_name("hearth").extra_float_digits(None);
     Ok(Endpoint::Postgres {
         options: Box::new(encryption::postgres(&url, options.disable_statement_logging())),
@@ -231,29 +239,30 @@ fn sqlite(rest: &str) -> Result<Target, StorageError> {
     let path = rest.strip_prefix("//").unwrap_or(rest);
     match path {
         ":memory:" => Ok(Target::SqliteMemory),
-        "" => Err(bad(&text!("the file name is missing"))),
-        _ if path.contains('?') => Err(bad(&text!("a SQLite file takes no parameters"))),
+        "" => Err(bad(&text!("missing file name"))),
+        _ if path.contains('?') => Err(bad(&text!("SQLite URLs do not accept parameters"))),
         _ => Ok(Target::SqliteFile(PathBuf::from(path))),
     }
 }
 
-/// Refuses a URL without a database name: the drivers would silently use the user's name, or no database.
+/// Rejects a URL without a database name, since the drivers would silently default to the username or to no database.
 fn named_database(rest: &str) -> Result<(), StorageError> {
     let address = rest
         .strip_prefix("//")
-        .ok_or_else(|| bad(&text!("\"//\" is missing after the scheme")))?;
+        .ok_or_else(|| bad(&text!("missing \"//\" after the scheme")))?;
     let path = address.split('?').next().and_then(|address| address.split_once('/'));
     match path {
         Some((_, name)) if !name.is_empty() => Ok(()),
-        _ => Err(bad(&text!("the name of the database is missing"))),
+        _ => Err(bad(&text!("missing database name"))),
     }
 }
 
-/// Error for a URL. The text does not contain the URL, which may contain a password.
+/// Builds an error for an invalid URL. The message omits the URL itself, which may contain a password.
 fn bad(why: &Text) -> StorageError {
     StorageError::Url(text!(
-        "the database URL cannot be used: {why}; use sqlite:<file>, sqlite::memory:, \
-         postgres://<user>:<password>@<host>:<port>/<database> or mysql://<user>:<password>@<host>:<port>/<database>"
+        "invalid database URL: {why}; use sqlite:<file>, sqlite::memory:, \
+         postgres://<user>:<password>@<host>:<port>/<database> or \
+         mysql://<user>:<password>@<host>:<port>/<database>"
     ))
 }
 

@@ -5,7 +5,7 @@ use i18n::StaticText;
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
 use crate::{AccountId, StorageError};
 
-/// The private XML of all accounts.
+/// Store for accounts' private XML.
 #[derive(Clone)]
 pub struct PrivateXml {
     db: Db,
@@ -24,7 +24,7 @@ impl PrivateXml {
         row.map(|row| row.bytes(0)).transpose()
     }
 
-    /// Reads all elements of an account: name, namespace and XML.
+    /// Returns all of an account's elements as `(name, namespace, xml)`.
     #[crate::boxed]
     pub async fn all(&self, account: AccountId) -> Result<Vec<(String, String, Vec<u8>)>, StorageError> {
         const ALL: &str = "SELECT name, namespace, xml FROM private_xml WHERE account_id = ? ORDER BY namespace, name";
@@ -34,7 +34,7 @@ impl PrivateXml {
             .collect()
     }
 
-    /// Stores the XML for this name and namespace. All private XML of the account can have `max_bytes` in total.
+    /// Stores the XML under this name and namespace. `max_bytes` limits the account's total private XML.
     #[crate::boxed]
     pub async fn set(
         &self,
@@ -47,10 +47,10 @@ impl PrivateXml {
         self.set_all(account, &[(name, namespace, xml)], max_bytes).await
     }
 
-    /// Stores several elements in one transaction: all, or none. Each has a name, a namespace and its XML.
+    /// Stores several `(name, namespace, xml)` elements atomically.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if an element's name is too long, or the account would have more than `max_bytes`.
+    /// Returns [`StorageError::TooLarge`] if a name is too long or the account's total would exceed `max_bytes`.
     #[crate::boxed]
     pub async fn set_all(
         &self,
@@ -71,9 +71,9 @@ impl PrivateXml {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for (name, namespace, xml) in elements {
-            let name = key(StaticText("the element's name, in bytes,"), name, MAX_PART_BYTES)?;
+            let name = key(StaticText("the element name, in bytes,"), name, MAX_PART_BYTES)?;
             let namespace = key(
-                StaticText("the element's namespace, in bytes,"),
+                StaticText("the element namespace, in bytes,"),
                 namespace,
                 MAX_PART_BYTES,
             )?;

@@ -1,4 +1,4 @@
-//! System properties: settings that can be changed while the server runs.
+//! Properties (runtime settings) and their change history.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::{Clock, Cutoff, StorageError};
 /// Scope of a property's value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Scope {
-    /// All nodes that have no value of their own.
+    /// Applies to every node that does not override it.
     Cluster,
-    /// The node with this name.
+    /// Applies only to the named node.
     Node(String),
 }
 
@@ -38,28 +38,28 @@ impl Scope {
 /// A stored property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Property {
-    /// The scope.
+    /// The nodes that the value applies to.
     pub scope: Scope,
-    /// The name, with dots.
+    /// The dotted property name.
     pub name: String,
-    /// The value as text.
+    /// The value in string form.
     pub value: String,
-    /// `true` if the value is encrypted. The key is not in the database.
+    /// Whether the value is encrypted. The encryption key is not stored in the database.
     pub is_sealed: bool,
 }
 
 /// An entry in the history of property changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PropertyChange {
-    /// The id. Later changes have greater ids.
+    /// Increases with each change.
     pub id: i64,
     /// Time of the change.
     pub at: Timestamp,
-    /// The person or program that made the change.
+    /// The administrator or API client that made the change.
     pub actor: String,
-    /// The scope.
+    /// The nodes that the change applied to.
     pub scope: Scope,
-    /// The property's name.
+    /// The dotted property name.
     pub name: String,
     /// The old value; `None` if there was none.
     pub before: Option<String>,
@@ -67,29 +67,29 @@ pub struct PropertyChange {
     pub after: Option<String>,
 }
 
-/// Form of a value in the history of changes.
+/// Controls how a value is recorded in the change history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audit {
-    /// The value itself.
+    /// Recorded verbatim.
     Plain,
-    /// A mask, because the value is a password or a key.
+    /// Redacted, because the value is a password or key.
     Masked,
 }
 
 /// A change to a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewValue<'a> {
-    /// The name, with dots.
+    /// The dotted property name.
     pub name: &'a str,
-    /// The new value. `None` removes it, so that the default applies again (for a node: the cluster's value).
+    /// The new value. `None` reverts to the default or, in node scope, to the cluster-wide value.
     pub value: Option<&'a str>,
-    /// `true` if the value is encrypted. The history never contains such a value.
+    /// Whether the value is encrypted. Encrypted values are always redacted in the history.
     pub is_sealed: bool,
-    /// Form of the value in the history of changes.
+    /// Whether to redact the value in the history.
     pub audit: Audit,
 }
 
-/// All properties and the history of their changes.
+/// Store for properties and their change history.
 #[derive(Clone)]
 pub struct Properties {
     db: Db,
@@ -105,14 +105,15 @@ impl Properties {
         Self { db, clock }
     }
 
-    /// A counter that grows with every change on any node. Poll it to know when to read the properties again.
+    /// Returns a counter that increases with every change on any node. Poll it to detect when properties need
+    /// reloading.
     #[crate::boxed]
     pub async fn version(&self) -> Result<i64, StorageError> {
         let row = self.db.row(VERSION, args![]).await?;
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Reads all stored properties, of all scopes.
+    /// Returns the stored properties in all scopes.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Property>, StorageError> {
         let rows = self
@@ -141,7 +142,7 @@ impl Properties {
         row.map_or(Ok(false), |row| Ok(row.int(0)? > 0))
     }
 
-    /// Masks all values in the history of a property that has become secret.
+    /// Redacts all historical values of a property that has become secret.
     #[crate::boxed]
     pub async fn mask_history(&self, name: &str) -> Result<(), StorageError> {
         const MASK: &str = "UPDATE property_changes SET \
@@ -151,14 +152,14 @@ impl Properties {
         self.db.execute(MASK, values).await.map(|_| ())
     }
 
-    /// Reads the value in this scope only.
+    /// Returns the value in exactly this scope, with no fallback.
     #[crate::boxed]
     pub async fn get(&self, scope: &Scope, name: &str) -> Result<Option<String>, StorageError> {
         let row = self.db.row(GET, args![scope.text(), stored_name(name)]).await?;
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Sets a value. The history names `actor` as the author.
+    /// Sets a value and attributes the change to `actor` in the history.
     #[crate::boxed]
     pub async fn set(
         &self,
@@ -171,14 +172,14 @@ impl Properties {
         self.change(scope, name, Some(value), actor, audit).await
     }
 
-    /// Removes a value, so that the default applies again (for a node: the cluster's value).
+    /// Removes a value, reverting to the default or, in node scope, to the cluster-wide value.
     #[crate::boxed]
     pub async fn unset(&self, scope: &Scope, name: &str, actor: &str, audit: Audit) -> Result<(), StorageError> {
         self.change(scope, name, None, actor, audit).await
     }
 
-    /// Reads the history of one property, or with `None` of all, the latest change first. If `before` is set, starts
-    /// after the change with this id.
+    /// Returns a page of the change history for one property (or all, if `name` is `None`), newest first. `before` is
+    /// an exclusive upper bound on the change ID.
     #[crate::boxed]
     pub async fn history(
         &self,
@@ -198,7 +199,7 @@ impl Properties {
         rows.iter().map(PropertyChange::read).collect()
     }
 
-    /// Reads the change with this id.
+    /// Looks up a history entry by ID.
     #[crate::boxed]
     pub async fn past(&self, id: i64) -> Result<Option<PropertyChange>, StorageError> {
         const ONE: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after FROM property_changes \
@@ -207,7 +208,7 @@ impl Properties {
         row.as_ref().map(PropertyChange::read).transpose()
     }
 
-    /// Deletes changes older than `time`. Returns their number.
+    /// Deletes history entries older than `time` and returns the number deleted.
     #[crate::boxed]
     pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM property_changes WHERE changed_at < ?";
@@ -231,13 +232,13 @@ impl Properties {
         self.set_all(scope, &[change], actor).await
     }
 
-    /// Makes all changes in one transaction.
+    /// Applies all changes atomically.
     pub async fn set_all(&self, scope: &Scope, changes: &[NewValue<'_>], actor: &str) -> Result<(), StorageError> {
         self.apply_all(None, scope, changes, actor).await.map(|_| ())
     }
 
-    /// Makes all changes in one transaction, or none if a property has changed since [`Properties::version`] returned
-    /// `version`. Returns `false` then.
+    /// Applies all changes atomically, provided that [`Properties::version`] still equals `version`. Otherwise changes
+    /// nothing and returns `false`.
     #[crate::boxed]
     pub async fn set_all_since(
         &self,
@@ -259,8 +260,9 @@ impl Properties {
         for change in changes {
             check(scope, change.name, change.value)?;
         }
+
         let mut tx = self.db.begin().await?;
-        // This comes first: it locks the counter, so that changes from all nodes run one after another.
+        // Increment the counter first: its row lock serializes changes from all nodes.
         tx.execute(
             "UPDATE counters SET value = value + 1 WHERE name = 'properties'",
             args![],
@@ -272,6 +274,7 @@ impl Properties {
                 return Ok(false);
             }
         }
+
         let mut has_changed = false;
         for change in changes {
             has_changed |= self.apply(&mut tx, scope, change, actor).await?;
@@ -284,7 +287,7 @@ impl Properties {
         Ok(true)
     }
 
-    /// Makes one change. Returns `false` if the value is the same as before.
+    /// Applies one change. Returns `false` if the value is unchanged.
     async fn apply(
         &self,
         tx: &mut Transaction,
@@ -307,6 +310,7 @@ impl Properties {
         if before_text == value && before.as_ref().is_none_or(|(_, was_sealed)| *was_sealed == is_sealed) {
             return Ok(false);
         }
+
         match value {
             Some(value) => {
                 let values = args![scope.text(), stored_name(name), value, i64::from(is_sealed)];
@@ -314,6 +318,7 @@ impl Properties {
             }
             None => tx.execute(UNSET, args![scope.text(), stored_name(name)]).await?,
         };
+
         let was_sealed = before.as_ref().is_some_and(|(_, was_sealed)| *was_sealed);
         let audit_of = |is_sealed: bool| if is_sealed { Audit::Masked } else { audit };
         let shown = [audit_of(was_sealed).show(before_text), audit_of(is_sealed).show(value)];
@@ -358,17 +363,17 @@ fn current_name(stored: &str) -> String {
 fn check(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageError> {
     let bounds = [
         (
-            StaticText("the node's name, in bytes,"),
+            StaticText("the node name, in bytes,"),
             scope.text().len(),
             Properties::MAX_NAME_BYTES,
         ),
         (
-            StaticText("the property's name, in bytes,"),
+            StaticText("the property name, in bytes,"),
             name.len(),
             Properties::MAX_NAME_BYTES,
         ),
         (
-            StaticText("the property's value, in bytes,"),
+            StaticText("the property value, in bytes,"),
             value.map_or(0, str::len),
             Properties::MAX_VALUE_BYTES,
         ),
@@ -380,7 +385,7 @@ fn check(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageEr
 }
 
 impl Audit {
-    /// Text for a masked value in the history.
+    /// Placeholder for redacted values in the history.
     pub const MASK: &str = "••••••";
 
     fn show(self, value: Option<&str>) -> Option<&str> {

@@ -1,4 +1,4 @@
-//! XEP-0357: Push Notifications. Services that tell clients of waiting messages.
+//! Push notification registrations (XEP-0357).
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,39 +11,39 @@ use serde::{Deserialize, Serialize};
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
 use crate::{AccountId, Changed, LoginVersions, ServerClock, StorageError};
 
-/// ID of a client's registration at a push service. Each registration gets a new one.
+/// ID of a push registration. Re-registering assigns a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PushServiceId(i64);
 
-/// A client's registration at a push service.
+/// A client's registration with a push service.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushService {
-    /// The id.
+    /// Identifies this registration.
     pub id: PushServiceId,
-    /// JID of the service.
+    /// JID of the push service.
     pub service: String,
-    /// Node of the client at the service.
+    /// The client's PubSub node on the push service.
     pub node: String,
-    /// Resource of the client.
+    /// The client's resource.
     pub resource: String,
-    /// Id of the client: see [`PushDevice::client`].
+    /// The client ID; see [`PushDevice::client`].
     pub client: String,
-    /// Form that the service gets with each notification, in XML. It may contain a secret.
+    /// Serialized data form that is sent with each notification. May contain a secret.
     pub options: Option<Vec<u8>>,
     /// Whether the last notification failed.
     pub is_failing: bool,
 }
 
-/// A registration, with the result of a recent notification.
+/// Delivery status of a push registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushState {
-    /// JID of the service.
+    /// JID of the push service.
     pub service: String,
-    /// Resource of the client.
+    /// The client's resource.
     pub resource: String,
-    /// Time of the last result that was recorded. `None` if there was no notification yet.
+    /// When a notification result was last recorded, or `None` if nothing has been sent yet.
     pub notified_at: Option<Timestamp>,
-    /// Error of that notification. `None` if the service has accepted it.
+    /// The error for that notification, or `None` if the service accepted it.
     pub error: Option<String>,
     /// Number of failures since the last success.
     pub failures: u64,
@@ -52,14 +52,14 @@ pub struct PushState {
 /// The device that a registration belongs to.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PushDevice<'a> {
-    /// Resource of its session.
+    /// The resource bound by the device's session.
     pub resource: &'a str,
-    /// Id that its client keeps from one login to the next (XEP-0388), of at most 1,023 bytes. Empty if it has none.
+    /// Client ID that is stable across logins (XEP-0388), at most 1,023 bytes. Empty if the client has none.
     pub client: &'a str,
 }
 
 impl fmt::Debug for PushService {
-    /// Leaves out the options: a secret must not reach a log.
+    /// Omits the options, to keep secrets out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PushService")
             .field("id", &self.id)
@@ -69,7 +69,7 @@ impl fmt::Debug for PushService {
     }
 }
 
-/// The push services of all accounts.
+/// Store for push registrations.
 #[derive(Clone)]
 pub struct PushServices {
     db: Db,
@@ -77,23 +77,23 @@ pub struct PushServices {
 }
 
 impl PushServices {
-    /// Maximum number of registrations per account. Above it, the oldest ones are deleted.
+    /// Maximum number of registrations per account. Beyond this, the oldest are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 16;
     /// Maximum size of the options in bytes.
     pub const OPTIONS_MAX_BYTES: usize = 4096;
-    /// Number of failures without a success in between that end a registration: see [`PushServices::failed`].
+    /// Number of consecutive failures after which a registration is deleted; see [`PushServices::failed`].
     pub const FAILURES_MAX: i64 = 16;
-    /// Time for which a service may be down before its registrations end.
+    /// How long a service may be down before its registrations are deleted.
     pub const FAILING_MAX: Duration = Duration::from_hours(7 * 24);
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
-    /// Stores a registration. It replaces the earlier one with the same service and node.
+    /// Stores a registration, replacing any existing one for the same service and PubSub node.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address or the node is too long, or the options exceed
+    /// Returns [`StorageError::TooLarge`] if `service` or `node` is too long, or the options exceed
     /// [`Self::OPTIONS_MAX_BYTES`].
     #[crate::boxed]
     pub async fn enable(
@@ -108,10 +108,11 @@ impl PushServices {
             .await
     }
 
-    /// Like [`Self::enable`], for a session whose node may not have noticed a revocation yet.
+    /// Like [`Self::enable`], but verifies `login`, since the node serving the session may not have noticed a
+    /// revocation yet.
     ///
     /// # Errors
-    /// Also [`StorageError::Conflict`] if the `login` has been revoked.
+    /// Additionally returns [`StorageError::Conflict`] if `login` has been revoked.
     #[crate::boxed]
     pub async fn enable_for_login(
         &self,
@@ -129,17 +130,18 @@ impl PushServices {
              AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
         const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let service = key(
-            StaticText("the push service's address, in bytes,"),
+            StaticText("the push service JID, in bytes,"),
             service,
             MAX_JID_BYTES,
         )?;
-        let node = key(StaticText("the push service's node, in bytes,"), node, MAX_PART_BYTES)?;
+        let node = key(StaticText("the push service node, in bytes,"), node, MAX_PART_BYTES)?;
         if options.is_some_and(|options| options.len() > Self::OPTIONS_MAX_BYTES) {
             return Err(StorageError::TooLarge {
-                what: StaticText("the push service's options, in bytes,"),
+                what: StaticText("the push options form, in bytes,"),
                 limit: Self::OPTIONS_MAX_BYTES,
             });
         }
+
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(DISABLE_NODE, args![account, service, node]).await?;
@@ -163,6 +165,7 @@ impl PushServices {
         if tx.execute(ADD, values).await? == 0 {
             return Err(StorageError::gone("the login has been revoked"));
         }
+
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
             let delete = "DELETE FROM push_services WHERE account_id = ? AND id <= ?";
@@ -172,7 +175,7 @@ impl PushServices {
         tx.commit().await
     }
 
-    /// Deletes the account's registration with this node of a service, or all of the service.
+    /// Deletes the account's registration for `node`, or all of its registrations with `service` if `None`.
     #[crate::boxed]
     pub async fn disable(&self, account: AccountId, service: &str, node: Option<&str>) -> Result<(), StorageError> {
         const DISABLE_SERVICE: &str = "DELETE FROM push_services WHERE account_id = ? AND service = ?";
@@ -191,7 +194,7 @@ impl PushServices {
         disabled.map(|_| ())
     }
 
-    /// Reads the account's registrations, the oldest first.
+    /// Returns the account's registrations, oldest first.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<PushService>, StorageError> {
         const LIST: &str = "SELECT id, service, node, resource, options, failing_since, client FROM push_services \
@@ -200,33 +203,34 @@ impl PushServices {
         rows.iter().map(PushService::read).collect()
     }
 
-    /// Reads how the account's registrations fare, the newest first.
+    /// Returns the delivery status of the account's registrations, newest first.
     #[crate::boxed]
     pub async fn states(&self, account: AccountId) -> Result<Vec<PushState>, StorageError> {
         const STATES: &str = "SELECT service, resource, notified_at, last_error, failures FROM push_services \
                               WHERE account_id = ? ORDER BY id + 0 DESC";
         let read = |row: &Row| {
             let failures = row.int(4)?.unsigned_abs();
+            let last_error = row.maybe_text(3)?;
             Ok(PushState {
                 service: row.text(0)?,
                 resource: row.text(1)?,
                 notified_at: row.maybe_time(2)?,
-                // A server of an earlier version leaves the error after a success.
-                error: row.maybe_text(3)?.filter(|_| failures > 0),
+                // Earlier releases do not clear the error after a success.
+                error: if failures > 0 { last_error } else { None },
                 failures,
             })
         };
         self.db.rows(STATES, args![account]).await?.iter().map(read).collect()
     }
 
-    /// Records that the client of a registration has a new resource.
+    /// Updates a registration after its client has bound a new resource.
     #[crate::boxed]
     pub async fn set_resource(&self, id: PushServiceId, resource: &str) -> Result<(), StorageError> {
         let update = "UPDATE push_services SET resource = ? WHERE id = ?";
         self.db.execute(update, args![resource, id.0]).await.map(|_| ())
     }
 
-    /// Records that a service has accepted a notification.
+    /// Records that the service accepted a notification, resetting the failure counters.
     #[crate::boxed]
     pub async fn succeeded(&self, id: PushServiceId) -> Result<(), StorageError> {
         let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0, \
@@ -234,10 +238,10 @@ impl PushServices {
         self.db.execute(update, args![self.clock.now(), id.0]).await.map(|_| ())
     }
 
-    /// Records that a notification failed with this error. `is_refusal`: the service does not want it; otherwise it may be down.
+    /// Records a failed notification. `is_rejection` distinguishes an explicit rejection from a possible outage.
     ///
-    /// Deletes the registration after [`PushServices::FAILURES_MAX`] refusals, or after as many failures of any kind
-    /// that began at least [`PushServices::FAILING_MAX`] ago.
+    /// Deletes the registration after [`PushServices::FAILURES_MAX`] rejections, or after that many failures of any
+    /// kind if they began at least [`PushServices::FAILING_MAX`] ago.
     #[crate::boxed]
     pub async fn failed(&self, id: PushServiceId, is_refusal: bool, error: &str) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
@@ -261,7 +265,7 @@ impl PushService {
         Self::read_columns(row, [0, 1, 2, 3, 4, 5, 6])
     }
 
-    /// Reads a registration from the columns with these positions.
+    /// Decodes a registration from the given column indexes.
     pub(crate) fn read_columns(row: &Row, columns: [usize; 7]) -> Result<Self, StorageError> {
         let [id, service, node, resource, options, failing_since, client] = columns;
         Ok(Self {

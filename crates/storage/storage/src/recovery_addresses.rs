@@ -1,8 +1,9 @@
 //! Recovery addresses: the private email addresses that receive password reset links.
 //!
-//! Invariant: an address receives links only if the holder of the *current* password has approved it, or has set that
-//! password through a link mailed to it. Any other password change suspends the address, because a thief may have set it.
-//! It is not deleted, because a thief could then avoid the change notice by changing the password first.
+//! Invariant: a recovery address receives links only if the holder of the *current* password has approved it, or has
+//! set that password through a link sent to it. Any other password change suspends the recovery address, since an
+//! attacker may have set it. Deleting it instead would let an attacker avoid the change notice by changing the password
+//! first.
 
 use jiff::Timestamp;
 
@@ -18,7 +19,7 @@ pub struct RecoveryAddress {
     pub is_suspended: bool,
 }
 
-/// An address awaiting confirmation.
+/// An email address awaiting confirmation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryConfirmation {
     /// The account's bare JID.
@@ -27,10 +28,10 @@ pub struct RecoveryConfirmation {
     pub address: String,
 }
 
-/// A change to the recovery address. Each one ends the pending confirmation.
+/// A change to the recovery address. Every change invalidates any pending confirmation.
 #[derive(Debug, Clone, Copy)]
 pub enum RecoveryChange<'a> {
-    /// Starts a confirmation. The current address stays in effect meanwhile.
+    /// Starts a confirmation. The current recovery address remains in effect until it completes.
     Request {
         /// At most [`RecoveryAddress::MAX_BYTES`] long.
         address: &'a str,
@@ -39,11 +40,11 @@ pub enum RecoveryChange<'a> {
         /// When the token expires.
         expires_at: Timestamp,
     },
-    /// Completes the confirmation with this token hash, and ends all password reset links.
+    /// Completes the confirmation with this token hash and revokes all password reset links.
     Confirm(&'a [u8]),
-    /// Lifts the suspension, provided that this is still the account's address.
+    /// Lifts the suspension, provided that this is still the account's recovery address.
     Resume(&'a str),
-    /// Removes the address, and ends all password reset links.
+    /// Removes the recovery address and revokes all password reset links.
     Remove,
 }
 
@@ -59,7 +60,7 @@ pub enum RecoveryOutcome {
     Outdated,
 }
 
-/// What ends when the address is replaced or removed.
+/// Grants that are revoked when the recovery address is replaced or removed.
 const RECOVERY_GRANTS: &[GrantKind] = &[
     GrantKind::RecoveryAddress,
     GrantKind::RecoveryConfirmation,
@@ -91,7 +92,7 @@ impl Accounts {
         }))
     }
 
-    /// Applies a change that was authorised with the password of this credentials version.
+    /// Applies a change, provided that the password that authorized it (`credentials_version`) is still current.
     #[crate::boxed]
     pub async fn change_recovery_address(
         &self,
@@ -151,8 +152,8 @@ impl Accounts {
     /// Records that a stored password reset link is about to be mailed to `address`. Returns `false` if that is no longer
     /// the active recovery address, in which case the link must not be sent.
     ///
-    /// Transactions end or suspend the address before they end links, so a concurrent one either makes this call fail or
-    /// deletes the link.
+    /// Transactions remove or suspend the recovery address before revoking links, so a concurrent one either makes this
+    /// call fail or deletes the link.
     #[crate::boxed]
     pub async fn bind_recovery_link(
         &self,
@@ -170,7 +171,7 @@ impl Accounts {
         Ok(self.db.execute(BIND, args![hash.as_slice(), account, address]).await? > 0)
     }
 
-    /// Deletes expired confirmations, and returns their number.
+    /// Deletes expired confirmations and returns the number deleted.
     #[crate::boxed]
     pub async fn delete_expired_recovery_confirmations(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM recovery_confirmations WHERE expires_at <= ?";
@@ -179,7 +180,7 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Whether this password reset link is the last one mailed to the recovery address.
+    /// Returns whether this password reset link is the most recent one sent to the recovery address.
     pub(crate) async fn is_recovery_link(
         &mut self,
         account: AccountId,
@@ -191,7 +192,7 @@ impl Transaction {
 }
 
 impl RecoveryAddress {
-    /// Maximum length of an address (RFC 5321 §4.5.3.1.3).
+    /// Maximum length of an email address (RFC 5321 §4.5.3.1.3).
     pub const MAX_BYTES: usize = 254;
 
     fn read(row: &Row) -> Result<Self, StorageError> {

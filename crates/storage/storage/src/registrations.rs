@@ -1,7 +1,7 @@
-//! Accounts that people have created themselves: their IP addresses, their quota, and approval by an administrator.
+//! Self-registration: client IP addresses, quotas and administrator approval.
 //!
-//! The quota is counted here, so that it holds for all nodes and after a restart. A row outlives its account for an
-//! hour. Otherwise a bot could delete one account to make room for the next.
+//! Quotas are counted in the database so that they apply across nodes and survive restarts. A registration counts for
+//! the full hour even if its account is deleted, so a bot cannot free up quota by deleting accounts.
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -18,20 +18,20 @@ use crate::{
     events::EventData,
 };
 
-/// Time for which a registration counts against the quota: one hour.
+/// How long a registration counts against the quota.
 const QUOTA_TIME: Duration = Duration::from_hours(1);
-/// Lengths of the prefixes that count as one address, and as one network: for IPv4, and for IPv6.
+/// `(IPv4, IPv6)` prefix lengths that count as a single IP address and as a single network.
 const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
 
-/// Reason of the lock of an account that waits for approval.
+/// The stored lock reason that marks an account as pending approval.
 macro_rules! reason {
     () => {
         "waits for approval"
     };
 }
 
-/// Joins the accounts, and selects those that wait. An administrator who unlocks one has approved it.
+/// Restricts a query to accounts pending approval. An administrator unlocking an account counts as approval.
 macro_rules! waiting {
     ($select:expr, $rest:expr) => {
         concat!(
@@ -52,33 +52,33 @@ macro_rules! select {
     };
 }
 
-/// Circumstances in which somebody creates their own account.
+/// Details of a self-registration attempt.
 #[derive(Debug, Clone, Copy)]
 pub struct NewRegistration<'a> {
     /// IP address of the client.
     pub address: IpAddr,
-    /// Person or program that made the invitation.
+    /// The actor that created the invitation, if any.
     pub invited_by: Option<&'a str>,
     /// See [`AccountOrigin::young_until`].
     pub young_until: Option<Timestamp>,
-    /// `None` if the registration is neither limited nor counted.
+    /// The limits to enforce. With `None`, the registration is neither limited nor counted.
     pub quota: Option<RegistrationQuota>,
-    /// Names of accounts that were deleted after this time are refused.
+    /// Names of accounts deleted after this time are still reserved.
     pub reserved_since: Timestamp,
 }
 
-/// Maximum numbers of registrations in one hour.
+/// Hourly registration limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RegistrationQuota {
-    /// From one IPv4 address, or one IPv6 /64.
+    /// Limit per IPv4 address or IPv6 /64.
     pub per_address: u32,
-    /// From one IPv4 /24, or one IPv6 /48.
+    /// Limit per IPv4 /24 or IPv6 /48.
     pub per_network: u32,
-    /// From everywhere, at all hosts. Open registration ends at three quarters of it.
+    /// Overall limit across all hosts. Open registration may use only three quarters of it.
     pub per_server: u32,
 }
 
-/// The limit that refuses a registration.
+/// The limit that caused a registration to be rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegistrationLimit {
     /// [`RegistrationQuota::per_address`].
@@ -87,42 +87,42 @@ pub enum RegistrationLimit {
     Network,
     /// [`RegistrationQuota::per_server`].
     Server,
-    /// [`Accounts::WAITING_MAX`], or [`Accounts::WAITING_PER_NETWORK`].
+    /// [`Accounts::WAITING_MAX`] or [`Accounts::WAITING_PER_NETWORK`].
     Waiting,
 }
 
-/// The registration of an account that exists.
+/// The registration record of an existing account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registration {
-    /// The account.
+    /// The registered account.
     pub account: AccountId,
-    /// Its bare JID.
+    /// The account's bare JID.
     pub jid: String,
     /// IP address of the client.
     pub address: IpAddr,
-    /// Time.
+    /// When the account was created.
     pub registered_at: Timestamp,
-    /// Whether the account waits for approval.
+    /// Whether the account is pending approval.
     pub is_waiting: bool,
-    /// Origin of the account.
+    /// How the account was created.
     pub origin: AccountOrigin,
 }
 
 /// Filter for a list of registrations.
 #[derive(Debug, Clone, Default)]
 pub struct RegistrationFilter {
-    /// Only accounts of this host.
+    /// Only accounts on this host.
     pub host: Option<HostId>,
-    /// Only those from these addresses.
+    /// Only registrations from this IP address range.
     pub addresses: Option<RangeInclusive<IpAddr>>,
-    /// Only accounts that wait for approval.
+    /// Only accounts pending approval.
     pub is_waiting: bool,
-    /// Only accounts that are older than this one.
+    /// Pagination cursor: only accounts older than this one.
     pub before: Option<AccountId>,
 }
 
 impl Lock {
-    /// The lock of an account that waits for approval by an administrator.
+    /// Creates the lock for an account that is pending administrator approval.
     #[must_use]
     pub fn until_approval() -> Self {
         Self {
@@ -131,7 +131,7 @@ impl Lock {
         }
     }
 
-    /// Whether this is the lock of an account that waits for approval.
+    /// Returns whether this lock marks the account as pending approval.
     #[must_use]
     pub fn is_until_approval(&self) -> bool {
         self.reason.as_deref() == Some(reason!())
@@ -139,26 +139,26 @@ impl Lock {
 }
 
 impl Accounts {
-    /// Maximum number of accounts that wait for approval, at all hosts. Open registration ends at three quarters of
-    /// it, if it has a [`RegistrationQuota`].
+    /// Maximum number of accounts pending approval across all hosts. Open registrations that are subject to a
+    /// [`RegistrationQuota`] may use only three quarters of it.
     pub const WAITING_MAX: u32 = 2_000;
-    /// The part of them that one network may have, if it has a [`RegistrationQuota`].
+    /// Maximum number of pending accounts per network, for registrations that are subject to a [`RegistrationQuota`].
     pub const WAITING_PER_NETWORK: u32 = 20;
 
-    /// Returns the refusal that [`add`](Self::add) would give for the registration of this account, and writes nothing.
-    /// The keys of the account may be missing.
+    /// Runs the registration checks of [`add`](Self::add) without writing anything, and returns the rejection, if any.
+    /// The account's credentials may be empty.
     pub async fn refusal_of_registration(&self, new: &NewAccount<'_>) -> Result<Option<Creation>, StorageError> {
         Box::pin(refusal(&mut Reader::Pool(&self.db), new, self.clock.now())).await
     }
 
-    /// Lists registrations, the newest first.
+    /// Lists registrations, newest first.
     #[crate::boxed]
     pub async fn registrations(
         &self,
         filter: &RegistrationFilter,
         limit: u32,
     ) -> Result<Vec<Registration>, StorageError> {
-        // Without `+ 0`, SQLite would begin with all accounts of the host.
+        // `+ 0` keeps SQLite from starting with a scan of all the host's accounts.
         macro_rules! page {
             () => {
                 "a.host_id + 0 BETWEEN ? AND ? AND r.address BETWEEN ? AND ? AND r.account_id < ? \
@@ -184,7 +184,7 @@ impl Accounts {
         rows.iter().map(Registration::read).collect()
     }
 
-    /// The registration of an account, as long as it is kept.
+    /// Returns an account's registration record, if it is still retained.
     #[crate::boxed]
     pub async fn registration(&self, account: AccountId) -> Result<Option<Registration>, StorageError> {
         const ONE: &str = concat!(select!(), " WHERE r.account_id = ?");
@@ -192,8 +192,8 @@ impl Accounts {
         row.as_ref().map(Registration::read).transpose()
     }
 
-    /// Lets an account that waits for approval log in. If it is young, it stays so until `young_until`. Returns `false` if
-    /// it does not wait.
+    /// Approves a pending account so that it can log in. Any new-account limits then apply until `new_until`. Returns
+    /// `false` if the account is not pending.
     #[crate::boxed]
     pub async fn approve(&self, account: AccountId, young_until: Timestamp) -> Result<bool, StorageError> {
         const UNLOCK: &str = "UPDATE accounts SET locked = 0, lock_reason = NULL WHERE id = ? AND lock_reason = ?";
@@ -216,7 +216,7 @@ impl Accounts {
         self.logins.changing(Some(account), approval).await
     }
 
-    /// Returns the accounts that have begun to wait for approval since the last call, on whatever node.
+    /// Returns the accounts that have become pending since this method was last called on any node.
     #[crate::boxed]
     pub async fn take_newly_waiting(&self) -> Result<Vec<Registration>, StorageError> {
         const NEW: &str = waiting!(select!(), "AND r.waiting = 1 ORDER BY r.account_id");
@@ -228,7 +228,7 @@ impl Accounts {
         rows.iter().map(Registration::read).collect()
     }
 
-    /// Lists the accounts that have waited for approval since before this time, and were never used.
+    /// Lists pending accounts that registered before the cutoff and have never logged in.
     #[crate::boxed]
     pub async fn waiting_since(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
         const OLD: &str = waiting!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
@@ -236,8 +236,8 @@ impl Accounts {
         rows.iter().map(Registration::read).collect()
     }
 
-    /// Deletes the registrations, with their IP addresses, from before this time, and those of deleted accounts. Those of
-    /// locked accounts that wait for approval stay. Returns their number.
+    /// Deletes registration records, including their IP addresses, that predate the cutoff or belong to deleted
+    /// accounts. Records of pending accounts are kept. Returns the number deleted.
     #[crate::boxed]
     pub async fn forget_registrations(&self, before: Cutoff) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM registrations WHERE registered_at < ? AND (waiting = 0 OR NOT EXISTS \
@@ -250,14 +250,15 @@ impl Accounts {
     }
 }
 
-/// Makes registrations at all hosts run one after another, so that none of them misses another in its count.
+/// Serializes registrations across all hosts, so that concurrent ones cannot exceed a quota.
 pub(crate) async fn lock_registrations(tx: &mut Transaction) -> Result<(), StorageError> {
-    // Any row would do that always exists, and that other transactions leave alone.
+    // Any row that always exists and is otherwise uncontended would work here.
     const LOCK: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'lookalikes'");
     tx.row(LOCK, args![]).await.map(|_| ())
 }
 
-/// Checks the quota of a registration, and the names of deleted accounts. `None`: the account may be created.
+/// Checks a registration against the quotas and the reserved names of deleted accounts. Returns the rejection, or
+/// `None` if the account may be created.
 pub(crate) async fn refusal(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
@@ -272,8 +273,9 @@ pub(crate) async fn refusal(
     let Some(registration) = new.registration else {
         return Ok(None);
     };
+
     let (quota, hour) = (registration.quota, now - QUOTA_TIME);
-    // Bots can fill what is open to everybody. The last quarter is for invited people and trusted networks.
+    // Bots can exhaust open registration, so reserve the last quarter for invited users and trusted networks.
     let is_open = new.source == OriginKind::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
     let waiting = new.is_waiting().then(|| usable(Accounts::WAITING_MAX));
@@ -294,11 +296,12 @@ pub(crate) async fn refusal(
             return Ok(Some(Creation::TooMany(limit)));
         }
     }
+
     let is_reserved = is_name_reserved(reader, new, registration.reserved_since).await?;
     Ok(is_reserved.then_some(Creation::Reserved))
 }
 
-/// Records the registration of a new account, if it has one.
+/// Records a new account's registration, if it was self-registered.
 pub(crate) async fn record(
     tx: &mut Transaction,
     new: &NewAccount<'_>,
@@ -324,7 +327,7 @@ impl NewAccount<'_> {
 impl Registration {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let address = <[u8; 16]>::try_from(row.bytes(3)?);
-        let address = address.map_err(|_| StorageError::corrupt("the IP address of a registration is not valid"))?;
+        let address = address.map_err(|_| StorageError::corrupt("invalid IP address in a registration"))?;
         let origin = AccountOrigin::read(row, 7)?;
         Ok(Self {
             account: row.account(0)?,
@@ -332,12 +335,13 @@ impl Registration {
             address: Ipv6Addr::from(address).to_canonical(),
             registered_at: row.time(4)?,
             is_waiting: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(reason!()),
-            origin: origin.ok_or_else(|| StorageError::corrupt("an account has an unknown origin"))?,
+            origin: origin.ok_or_else(|| StorageError::corrupt("unknown account origin"))?,
         })
     }
 }
 
-/// An address as it is stored: IPv4 is mapped to IPv6 (RFC 4291 §2.5.5.2). So each network is a range of bytes.
+/// Encodes an IP address for storage. IPv4 is mapped to IPv6 (RFC 4291 §2.5.5.2) so that any network is a contiguous
+/// range of values.
 fn bytes(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -345,7 +349,7 @@ fn bytes(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// The first and the last address of the network with this prefix. The length 0 has all addresses of both kinds.
+/// Returns the first and last IP address of the enclosing network. A prefix length of 0 covers all of IPv4 and IPv6.
 fn bounds(address: IpAddr, (ipv4, ipv6): (u32, u32)) -> [[u8; 16]; 2] {
     let is_ipv4 = address.to_canonical().is_ipv4();
     let prefix = if is_ipv4 && ipv4 > 0 { 96 + ipv4 } else { ipv6 };

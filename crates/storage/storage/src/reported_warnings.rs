@@ -1,5 +1,5 @@
-//! Serious warnings that administrators got as a message. A warning is known by a hash of its text, so that a changed one
-//! is sent again.
+//! Tracks which serious warnings have already been sent to administrators. Warnings are identified by a hash of their
+//! text, so a changed warning is sent again.
 
 use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
@@ -9,7 +9,7 @@ use i18n::StaticText;
 use crate::db::{Db, args, key};
 use crate::{Clock, StorageError};
 
-/// The reported warnings, for all servers.
+/// Cluster-wide store of reported warnings.
 #[derive(Clone)]
 pub struct ReportedWarnings {
     db: Db,
@@ -18,9 +18,9 @@ pub struct ReportedWarnings {
 
 /// Maximum length of a warning's hash.
 const MAX_HASH_BYTES: usize = 64;
-/// The time of a warning is written again after this.
+/// How often an active warning's timestamp is refreshed.
 const HOUR: Duration = Duration::from_hours(1);
-/// A warning that returns within this time is not new.
+/// A warning that recurs within this window is not reported again.
 const DAY: Duration = crate::days(1);
 
 impl ReportedWarnings {
@@ -28,10 +28,10 @@ impl ReportedWarnings {
         Self { db, clock }
     }
 
-    /// Records that these warnings exist now. Returns the new ones: no server has recorded them in the last day.
+    /// Records the currently active warnings and returns those that no node has recorded in the past day.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the hash is too long.
+    /// Returns [`StorageError::TooLarge`] if a hash is too long.
     #[crate::boxed]
     pub async fn record(&self, warnings: &[String]) -> Result<Vec<String>, StorageError> {
         const LIST: &str = "SELECT warning, seen_at FROM reported_warnings";
@@ -50,10 +50,11 @@ impl ReportedWarnings {
         if old.is_empty() {
             return Ok(new);
         }
+
         let mut tx = self.db.begin().await?;
         tx.execute(FORGET, args![now - DAY]).await?;
         for warning in &old {
-            let warning = key(StaticText("the warning's hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+            let warning = key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
             tx.execute(REMOVE, args![warning]).await?;
             tx.execute(ADD, args![warning, now]).await?;
         }

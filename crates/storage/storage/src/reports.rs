@@ -1,4 +1,4 @@
-//! XEP-0377: Spam Reporting. Reports of spam and abuse, which users send when they block an address.
+//! Spam and abuse reports (XEP-0377), which users submit when blocking a JID.
 
 use crate::events::{EventData, EventType, ReportData};
 
@@ -7,30 +7,30 @@ use crate::{
     db::{Db, Row, args},
 };
 
-/// The reports of all accounts.
+/// Store for spam and abuse reports.
 #[derive(Clone)]
 pub struct Reports {
     db: Db,
     events: Events,
 }
 
-/// A report.
+/// A spam or abuse report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The id, which also has the time.
+    /// Report ID, which also encodes the submission time.
     pub id: LogId,
-    /// The reported address.
+    /// The reported JID.
     pub jid: String,
     /// `spam`, `abuse`, or a URN for another reason.
     pub reason: String,
-    /// Explanation by the reporter; may be empty.
+    /// The reporter's explanation; may be empty.
     pub text: String,
 }
 
 /// A report with its reporter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentReport {
-    /// The report.
+    /// The report's contents.
     pub report: Report,
     /// Localpart of the reporter.
     pub localpart: String,
@@ -38,7 +38,7 @@ pub struct SentReport {
     pub domain: String,
 }
 
-/// Builds the query for reports that fulfil a condition.
+/// Builds a query for the reports that match a condition.
 macro_rules! select {
     ($condition:literal) => {
         concat!(
@@ -54,8 +54,8 @@ impl Reports {
         Self { db, events }
     }
 
-    /// Stores reports of an account. A report replaces an older one about the same address. If the account then has more
-    /// than `max_reports`, the oldest are deleted.
+    /// Stores an account's reports, replacing its earlier reports about the same JIDs. Only the newest `max_reports`
+    /// are kept.
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, reports: &[Report], max_reports: u32) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO reports (id, account_id, jid, reason, report_text) VALUES (?, ?, ?, ?, ?)";
@@ -71,6 +71,7 @@ impl Reports {
             .await?;
             tx.execute(ADD, args![report.id, account, jid, reason, text]).await?;
         }
+
         if let Some(newest) = tx.row(SURPLUS, args![account, i64::from(max_reports)]).await? {
             tx.execute(
                 "DELETE FROM reports WHERE account_id = ? AND id <= ?",
@@ -78,6 +79,7 @@ impl Reports {
             )
             .await?;
         }
+
         if self.events.are_wanted(EventType::ReportCreated)
             && let Some((reporter, host)) = tx.address_of(account).await?
         {
@@ -96,8 +98,8 @@ impl Reports {
         tx.commit().await
     }
 
-    /// Reads reports by users of a host, or of all hosts if `domain` is empty. The latest come first. `before` is the
-    /// last id of the previous page.
+    /// Lists reports from users on `domain` (all hosts if empty), newest first. `before` is the last ID of the previous
+    /// page.
     #[crate::boxed]
     pub async fn list(&self, domain: &str, before: Option<LogId>, limit: u32) -> Result<Vec<SentReport>, StorageError> {
         const LIST: &str = select!("r.id < ? AND (? = '' OR h.domain = ?) ORDER BY r.id DESC LIMIT ?");
@@ -107,7 +109,7 @@ impl Reports {
         rows.iter().map(SentReport::read).collect()
     }
 
-    /// Finds a report.
+    /// Looks up a report by ID.
     #[crate::boxed]
     pub async fn get(&self, id: LogId) -> Result<Option<SentReport>, StorageError> {
         let row = self.db.row(select!("r.id = ?"), args![id]).await?;

@@ -1,7 +1,7 @@
-//! RFC 6121 §2: rosters, with the roster versioning of XEP-0237.
+//! Rosters (RFC 6121 §2) and roster versioning (XEP-0237).
 //!
-//! Every change increments the roster's version and stores it in the changed item. A removed item stays for a while as
-//! a row marked as removed. So the changes since a version are the items with a higher version.
+//! Every change increments the roster version and stamps it on the changed item, and recently removed items are kept as
+//! tombstones. The changes since a given version are therefore exactly the rows with a higher version.
 
 use i18n::StaticText;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub enum Subscription {
 }
 
 impl Subscription {
-    /// Value of the attribute `subscription` (RFC 6121 §2.1.2.5).
+    /// Returns the value of the `subscription` attribute (RFC 6121 §2.1.2.5).
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -46,26 +46,27 @@ pub struct RosterItem {
     pub name: String,
     /// The subscription state.
     pub subscription: Subscription,
-    /// RFC 6121 §2.1.2.2: the user has asked to see the contact's presence.
+    /// Whether the user has a pending outbound subscription request (RFC 6121 §2.1.2.2).
     pub ask: bool,
-    /// The contact's unanswered request to see the user's presence, as received.
+    /// The contact's pending inbound subscription request, as received.
     pub pending_in: Option<Vec<u8>>,
-    /// RFC 6121 §3.4: the user has approved the contact's request in advance.
+    /// Whether the user has pre-approved the contact's subscription (RFC 6121 §3.4).
     pub approved: bool,
-    /// The user's groups for the contact.
+    /// The roster groups that the contact belongs to.
     pub groups: Vec<String>,
-    /// `true` if clients see the item. A stranger who has only sent a request is not listed (RFC 6121 §3.1.3).
+    /// Whether clients can see the item. A stranger who has only sent a subscription request is not listed (RFC 6121
+    /// §3.1.3).
     pub listed: bool,
 }
 
-/// Decision about a roster item.
+/// An action to apply to a roster item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RosterEdit {
-    /// Leave it unchanged.
+    /// Leave the item unchanged.
     Keep,
-    /// Add or replace it.
+    /// Add or replace the item.
     Put(RosterItem),
-    /// Remove it.
+    /// Remove the item.
     Remove,
 }
 
@@ -94,27 +95,27 @@ pub enum RosterChange {
 /// Changes since a client's version (XEP-0237).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RosterSince {
-    /// The changes in order, each with the version after it.
+    /// The changes in order, each with its resulting version.
     Changes(Vec<(i64, RosterChange)>),
-    /// The client needs the whole roster, because the changes are no longer stored.
+    /// The changes are no longer available, so the client needs the full roster.
     Whole,
 }
 
-/// The rosters of all accounts.
+/// Store for all accounts' rosters.
 #[derive(Clone)]
 pub struct Roster {
     pub(crate) db: Db,
 }
 
 impl Roster {
-    /// Maximum number of removed items stored per account. A client that has missed more gets the whole roster.
+    /// Maximum number of tombstones per account. A client that has missed more removals receives the full roster.
     pub const MAX_REMOVED: i64 = 100;
 
     pub(crate) fn new(db: Db) -> Self {
         Self { db }
     }
 
-    /// Reads all items, including those that are not listed, and the roster's version.
+    /// Returns all items, including unlisted ones, and the roster version.
     #[crate::boxed]
     pub async fn load(&self, account: AccountId) -> Result<(Vec<RosterItem>, i64), StorageError> {
         const LOAD: &str = concat!(
@@ -127,7 +128,7 @@ impl Roster {
         let version = rows.first().map_or(Ok(first_version(account)), |row| row.int(0))?;
         let mut items = Vec::with_capacity(rows.len());
         for row in &rows {
-            // An empty roster is one row in which the item's columns are NULL.
+            // An empty roster yields a single row with NULL item columns.
             if row.maybe_text(1)?.is_some() {
                 items.push(RosterItem::read(row, 1)?);
             }
@@ -135,7 +136,7 @@ impl Roster {
         Ok((items, version))
     }
 
-    /// Reads one item.
+    /// Looks up a roster item by the contact's bare JID.
     #[crate::boxed]
     pub async fn get(&self, account: AccountId, jid: &str) -> Result<Option<RosterItem>, StorageError> {
         let row = self.db.row(GET, args![account, jid]).await?;
@@ -162,6 +163,7 @@ impl Roster {
         if version == current {
             return Ok(RosterSince::Changes(Vec::new()));
         }
+
         let mut changes = Vec::new();
         for row in self.db.rows(CHANGES, args![account, version]).await? {
             let item = RosterItem::read(&row, 2)?;
@@ -195,11 +197,11 @@ impl Roster {
         Ok(edited.before.map(|_| edited.version))
     }
 
-    /// Reads an item, calls `decide` and stores the result. The roster is locked meanwhile, for all nodes. Its quota
-    /// applies to changes that make it larger.
+    /// Atomically reads an item, passes it to `decide` and applies the result, holding a cluster-wide lock on the
+    /// roster. The quota is enforced only if the change grows the roster.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address is too long, or the change would exceed the quota.
+    /// Returns [`StorageError::TooLarge`] if the JID is too long or the change would exceed the quota.
     pub async fn edit(
         &self,
         account: AccountId,
@@ -208,7 +210,7 @@ impl Roster {
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
     ) -> Result<RosterEdited, StorageError> {
         let quota = quota.into();
-        let jid = key(StaticText("the contact's address, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = key(StaticText("the contact JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
         let previous_version = lock(&mut tx, account).await?;
         let before = tx
@@ -216,6 +218,7 @@ impl Roster {
             .await?
             .map(|row| RosterItem::read(&row, 0))
             .transpose()?;
+
         let edit = decide(before.as_ref());
         let is_write = !matches!(edit, RosterEdit::Keep);
         let after = match edit {
@@ -239,6 +242,7 @@ impl Roster {
                 version: previous_version,
             });
         }
+
         let version = next_version(&mut tx, account, previous_version).await?;
         match &after {
             Some(item) => {
@@ -247,6 +251,7 @@ impl Roster {
             }
             None => mark_removed(&mut tx, account, jid, version).await?,
         }
+
         let [size_before, size_after] = [&before, &after].map(|item| item.as_ref().map_or(0, RosterItem::size));
         let (is_new, has_grown) = (before.is_none(), size_after > size_before);
         if is_new || has_grown {
@@ -256,6 +261,7 @@ impl Roster {
             };
             check_size(&mut tx, account, quota).await?;
         }
+
         tx.execute(
             "UPDATE rosters SET version = ? WHERE account_id = ?",
             args![version, account],
@@ -296,9 +302,9 @@ const PUT: Sql = Sql::differing(
     ),
 );
 
-/// Values that the quota of a roster limits.
+/// Error message labels for the roster's item and byte quotas.
 pub(crate) const QUOTA: [StaticText; 2] = [
-    StaticText("the roster, in contacts,"),
+    StaticText("the number of contacts in the roster"),
     StaticText("the roster, in bytes,"),
 ];
 
@@ -315,7 +321,7 @@ async fn lock(tx: &mut Transaction, account: AccountId) -> Result<i64, StorageEr
     tx.execute(ADD, args![account, first_version(account), first_version(account)])
         .await?;
     let row = tx.row(LOCK, args![account]).await?;
-    row.ok_or_else(|| StorageError::corrupt("a roster is missing right after its creation"))?
+    row.ok_or_else(|| StorageError::corrupt("roster not found immediately after creation"))?
         .int(0)
 }
 
@@ -332,13 +338,15 @@ async fn next_version(tx: &mut Transaction, account: AccountId, current: i64) ->
 
 const RAISE_FLOOR: &str = "UPDATE rosters SET floor_version = ? WHERE account_id = ? AND floor_version < ?";
 
-/// First roster version of an account. The ranges of accounts differ. So a client that has cached the roster of a
-/// deleted account gets the whole roster of a new account with the same name.
+/// Returns an account's initial roster version.
+///
+/// Each account has its own version range, so a client that cached a deleted account's roster receives the full roster
+/// if the name is reused.
 pub(crate) fn first_version(account: AccountId) -> i64 {
     (account.get() & 0x3fff_ffff) << 32
 }
 
-/// Marks an item as removed, and deletes the oldest removed items beyond the maximum.
+/// Turns an item into a tombstone and prunes the oldest tombstones beyond the limit.
 async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, version: i64) -> Result<(), StorageError> {
     const MARK: &str = "UPDATE roster_items SET name = '', subscription = 0, ask = 0, pending_in = NULL, approved = 0, \
                         groups_text = '', listed = 0, version = ?, removed = 1 WHERE account_id = ? AND jid = ?";
@@ -360,7 +368,7 @@ async fn check_size(tx: &mut Transaction, account: AccountId, quota: ListQuota) 
     quota.check(size.as_ref(), QUOTA)
 }
 
-/// Selects the number of items, and their [`RosterItem::size`].
+/// Selects the item count and the total [`RosterItem::size`].
 macro_rules! size {
     ($integer:literal) => {
         concat!(

@@ -1,4 +1,4 @@
-//! Database columns of a roster item.
+//! Mapping between roster items and database rows.
 
 use crate::db::{Row, Value};
 use crate::roster::{RosterItem, Subscription};
@@ -6,8 +6,8 @@ use crate::{AccountId, StorageError};
 
 /// Separator between group names. XML does not allow this character, so no group name contains it.
 const GROUP_SEPARATOR: char = '\u{1f}';
-/// Bytes that each group of a contact after the first adds to its size. A short name needs far more memory than its text.
-/// The SQL for the size of a roster has this number, too.
+/// Quota overhead for each of a contact's groups after the first, since a short name takes far more memory than its
+/// length suggests. Must match the constant in the roster size query.
 const FURTHER_GROUP_BYTES: usize = 64;
 
 /// The columns for [`RosterItem::read`], in order.
@@ -17,7 +17,7 @@ macro_rules! columns {
     };
 }
 
-/// Beginning of a statement that stores items.
+/// Prefix of the `INSERT` statement for roster items.
 macro_rules! insert {
     () => {
         "INSERT INTO roster_items (account_id, jid, name, subscription, ask, pending_in, approved, groups_text, \
@@ -25,7 +25,7 @@ macro_rules! insert {
     };
 }
 
-/// One item in such a statement, with the parameters of [`RosterItem::values`].
+/// Placeholders for one inserted item, bound with [`RosterItem::values`].
 macro_rules! row {
     () => {
         "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0)"
@@ -53,7 +53,7 @@ impl RosterItem {
         })
     }
 
-    /// Parameters of a statement that stores the item. `groups` is its [`groups_text`](Self::groups_text).
+    /// Returns the bind parameters for inserting the item. `groups` must be its [`groups_text`](Self::groups_text).
     pub(crate) fn values<'a>(&'a self, account: AccountId, groups: &'a str, version: i64) -> [Value<'a>; 10] {
         [
             account.into(),
@@ -69,7 +69,7 @@ impl RosterItem {
         ]
     }
 
-    /// Size that counts for the roster's quota, in bytes. Requests from strangers have limits of their own.
+    /// Returns the bytes that the item counts against the roster quota. Requests from strangers are limited separately.
     pub(crate) fn size(&self) -> usize {
         if self.listed {
             let further_groups = self.groups.len().saturating_sub(1);
@@ -79,7 +79,7 @@ impl RosterItem {
         }
     }
 
-    /// The groups as one text.
+    /// Joins the group names into a single column value.
     pub(crate) fn groups_text(&self) -> String {
         self.groups.join("\u{1f}")
     }
@@ -102,7 +102,7 @@ impl Subscription {
             2 => Ok(Self::From),
             3 => Ok(Self::Both),
             _ => Err(StorageError::corrupt(
-                "a roster item has a subscription state that does not exist",
+                "invalid subscription state in a roster item",
             )),
         }
     }

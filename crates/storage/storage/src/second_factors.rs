@@ -1,4 +1,5 @@
-//! Second factors of administrators: TOTP secrets and recovery codes. The crate `ops` generates and checks the codes.
+//! Two-factor authentication (2FA) state for administrators: TOTP secrets and recovery codes. The `ops` crate generates
+//! and verifies the codes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,24 +9,25 @@ use jiff::Timestamp;
 use crate::db::{Db, Transaction, args};
 use crate::{AccountId, Clock, StorageError};
 
-/// A second factor.
+/// An account's TOTP enrollment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecondFactor {
-    /// The secret for TOTP codes, as stored.
+    /// The TOTP secret in its stored form.
     pub secret: Vec<u8>,
-    /// Creation time.
+    /// When enrollment began.
     pub made_at: Timestamp,
-    /// Time since which logins require it. `None` until the user has confirmed it with a first code.
+    /// When the user confirmed enrollment with a first code, or `None` if not yet confirmed. Logins require a code from
+    /// then on.
     pub confirmed_at: Option<Timestamp>,
     /// TOTP time step of the last used code.
     pub last_step: i64,
-    /// Time until which all attempts are refused.
+    /// End of the lockout. All attempts are rejected until then.
     pub retry_at: Timestamp,
     /// Number of unused recovery codes.
     pub recovery_codes: u32,
 }
 
-/// The second factors of all accounts.
+/// Store for 2FA enrollments and recovery codes.
 #[derive(Clone)]
 pub struct SecondFactors {
     db: Db,
@@ -33,17 +35,16 @@ pub struct SecondFactors {
 }
 
 impl SecondFactors {
-    /// Number of wrong attempts that starts a waiting time.
+    /// Number of failed attempts that triggers a lockout.
     pub const ATTEMPTS: i64 = 5;
-    /// The waiting time. With it, guessing a six-digit code takes years, even if the password is
-    /// known.
+    /// Lockout duration. At this rate, brute-forcing a six-digit code takes years even if the password is known.
     pub const WAIT_TIME: Duration = Duration::from_mins(15);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
     }
 
-    /// Reads the second factor of an account.
+    /// Returns an account's enrollment, whether or not it is confirmed.
     #[crate::boxed]
     pub async fn get(&self, account: AccountId) -> Result<Option<SecondFactor>, StorageError> {
         const GET: &str = "SELECT secret, confirmed_at, last_step, retry_at, (SELECT COUNT(*) FROM recovery_codes r \
@@ -61,7 +62,7 @@ impl SecondFactors {
         }))
     }
 
-    /// Reads the secrets of all accounts.
+    /// Returns every account's stored TOTP secret, ordered by account.
     #[crate::boxed]
     pub async fn secrets(&self) -> Result<Vec<(AccountId, Vec<u8>)>, StorageError> {
         const ALL: &str = "SELECT account_id, secret FROM second_factors ORDER BY account_id";
@@ -71,8 +72,8 @@ impl SecondFactors {
             .collect()
     }
 
-    /// Stores a new secret, which has to be confirmed. Replaces an unconfirmed one. Returns `false` if there is a
-    /// confirmed one.
+    /// Begins enrollment with a new secret, replacing any unconfirmed one. Returns `false` if the account already has a
+    /// confirmed secret.
     #[crate::boxed]
     pub async fn begin(&self, account: AccountId, secret: &[u8]) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO second_factors (account_id, secret, made_at, last_step, attempts, retry_at) \
@@ -98,8 +99,8 @@ impl SecondFactors {
         Ok(true)
     }
 
-    /// Confirms a secret after a correct code for `step`, and stores the recovery codes. From now on, logins require a
-    /// code. Returns `false` if there is no such unconfirmed secret.
+    /// Completes enrollment once the code for `step` has been verified, and stores the recovery codes. Subsequent
+    /// logins require a code. Returns `false` if `secret` is not awaiting confirmation.
     #[crate::boxed]
     pub async fn confirm(
         &self,
@@ -121,8 +122,8 @@ impl SecondFactors {
         Ok(true)
     }
 
-    /// Counts an attempt. Call it before the code is checked, so that concurrent attempts cannot exceed the limit.
-    /// Returns `false` during the waiting time.
+    /// Records an attempt, or returns `false` during a lockout. Call this before verifying the code, so that concurrent
+    /// attempts cannot exceed the limit.
     #[crate::boxed]
     pub async fn attempt(&self, account: AccountId) -> Result<bool, StorageError> {
         const ATTEMPT: &str = "UPDATE second_factors SET retry_at = CASE WHEN attempts >= ? THEN ? ELSE 0 END, \
@@ -132,7 +133,7 @@ impl SecondFactors {
         Ok(self.db.execute(ATTEMPT, values).await? > 0)
     }
 
-    /// Marks the code of a time step as used. Returns `false` if this step or a later one was used before.
+    /// Marks a TOTP time step as used. Returns `false` if this or a later step has already been used.
     #[crate::boxed]
     pub async fn use_step(&self, account: AccountId, step: i64) -> Result<bool, StorageError> {
         const USE: &str = "UPDATE second_factors SET last_step = ?, attempts = 0, retry_at = 0 \
@@ -140,7 +141,7 @@ impl SecondFactors {
         Ok(self.db.execute(USE, args![step, account, step]).await? > 0)
     }
 
-    /// Deletes a recovery code, because it can be used only once. Returns `false` if there is none with this hash.
+    /// Consumes a single-use recovery code. Returns `false` if no code matches `hash`.
     #[crate::boxed]
     pub async fn use_recovery(&self, account: AccountId, hash: &[u8]) -> Result<bool, StorageError> {
         const USE: &str = "DELETE FROM recovery_codes WHERE account_id = ? AND code_hash = ?";

@@ -1,11 +1,11 @@
-//! Random secrets of the deployment. They are created once and are the same on every node.
+//! Deployment-wide random secrets, generated once and shared by all nodes.
 
 use i18n::StaticText;
 
 use crate::StorageError;
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
 
-/// Named secrets, for example the key that unknown users' fake salts are derived from.
+/// Store for named secrets, such as the key used to derive fake salts for unknown users.
 #[derive(Clone)]
 pub struct Secrets {
     db: Db,
@@ -16,11 +16,11 @@ impl Secrets {
         Self { db }
     }
 
-    /// Reads a secret. If there is none, stores the result of `generate`. If several nodes do this at the same time,
-    /// all get the secret that was stored first.
+    /// Returns a secret, creating it with `generate` if necessary. If several nodes race, all of them get the value
+    /// that was stored first.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the name is too long.
+    /// Returns [`StorageError::TooLarge`] if the name is too long.
     pub async fn get_or_create(&self, name: &str, generate: impl FnOnce() -> Vec<u8>) -> Result<Vec<u8>, StorageError> {
         const ADD: Sql = Sql::differing(
             "INSERT INTO secrets (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING",
@@ -34,13 +34,13 @@ impl Secrets {
             .execute(
                 ADD,
                 args![
-                    key(StaticText("the name of a secret, in bytes,"), name, MAX_PART_BYTES)?,
+                    key(StaticText("the secret name, in bytes,"), name, MAX_PART_BYTES)?,
                     secret.as_slice()
                 ],
             )
             .await?;
         let stored = self.get(name).await?;
-        stored.ok_or_else(|| StorageError::corrupt("a secret is missing right after it was stored"))
+        stored.ok_or_else(|| StorageError::corrupt("secret not found immediately after creation"))
     }
 
     /// Deletes a secret if it has this value. Returns `false` otherwise.
@@ -50,10 +50,10 @@ impl Secrets {
         Ok(self.db.execute(FORGET, args![name, value]).await? > 0)
     }
 
-    /// Whether any login token (XEP-0484) or SSO refresh token is stored. Both depend on the encryption key.
+    /// Returns whether any login tokens (XEP-0484) or SSO refresh tokens are stored. Both depend on the encryption key.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn has_dependent_tokens(&self) -> Result<bool, StorageError> {
         const LOGIN: &str = "SELECT account_id FROM tokens LIMIT 1";

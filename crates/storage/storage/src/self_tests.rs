@@ -1,4 +1,4 @@
-//! The last result of the self-test of each host, for all servers.
+//! The latest self-test result for each host, shared by all nodes.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use jiff::Timestamp;
 use crate::db::{Db, Row, Sql, args};
 use crate::{Clock, HostId, StorageError};
 
-/// The last results of the self-test.
+/// Store for self-test results.
 #[derive(Clone)]
 pub struct SelfTests {
     db: Db,
     clock: Arc<dyn Clock>,
 }
 
-/// The last result for one host.
+/// A host's latest self-test result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSelfTest {
     /// Domain of the host.
     pub domain: String,
-    /// End of the test.
+    /// When the test finished.
     pub tested_at: Timestamp,
-    /// The steps, as they were given.
+    /// The serialized steps, opaque to the storage layer.
     pub steps: Vec<u8>,
 }
 
@@ -30,10 +30,10 @@ impl SelfTests {
         Self { db, clock }
     }
 
-    /// Replaces the result of a host by that of a test which ends now.
+    /// Stores the result of a test that has just finished, replacing the host's previous result.
     ///
     /// # Errors
-    /// [`StorageError::Conflict`] if the host was deleted.
+    /// Returns [`StorageError::Conflict`] if the host has been deleted.
     #[crate::boxed]
     pub async fn put(&self, host: HostId, steps: &[u8]) -> Result<(), StorageError> {
         const PUT: Sql = Sql::differing(
@@ -46,7 +46,7 @@ impl SelfTests {
         Ok(())
     }
 
-    /// Reads the results of all enabled hosts, the oldest host first.
+    /// Returns the results for all enabled hosts, oldest host first.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<StoredSelfTest>, StorageError> {
         const LIST: &str = "SELECT h.domain, t.tested_at, t.steps FROM self_tests t JOIN hosts h ON h.id = t.host_id \

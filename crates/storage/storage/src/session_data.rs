@@ -1,5 +1,6 @@
-//! The data that a new session needs, from many tables: one query for each login, and one more if the account is not in
-//! memory. A round trip costs far more than a row that is found by its key.
+//! Loads everything a new session needs, using one query per login and a second if the account is not in memory.
+//!
+//! The queries combine many tables because a round trip costs far more than a lookup by key.
 
 use std::time::Duration;
 
@@ -13,15 +14,15 @@ use crate::{
     StrangerPolicy, roster_row,
 };
 
-/// Time that a login waits for the commit of queued messages.
+/// How long a login waits for queued messages to be committed.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Result of [`Accounts::start_session`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionStart {
-    /// The account was deleted or locked, or has another password.
+    /// The account has been deleted or locked, or its password has changed.
     Refused,
-    /// The login is valid, as far as that is known without the database.
+    /// The database is unavailable, but the login is valid according to the outage fallback.
     WithoutDatabase {
         /// See [`SessionData::revocations_version`].
         revocations_version: i64,
@@ -30,57 +31,58 @@ pub enum SessionStart {
     Valid(SessionData),
 }
 
-/// State of an account when one of its clients binds a resource. Most of it tells that further queries are not needed.
+/// Account state at resource binding. Most fields exist to let the caller skip further queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionData {
     /// The current [`Login::revocations_version`](crate::Login::revocations_version).
     pub revocations_version: i64,
-    /// Version of the roster.
+    /// The current roster version.
     pub roster_version: i64,
-    /// Whether the log may have messages for the account that no client has acknowledged.
+    /// Whether the account may have unacknowledged messages in the log.
     pub may_have_messages: bool,
-    /// Number of the last message of the day that it has got: see [`Accounts::greet`].
+    /// Number of the last message of the day that the account received; see [`Accounts::greet`].
     pub greeting: i64,
-    /// Whether it may still get the welcome message: see [`Accounts::welcome`].
+    /// Whether the account is still eligible for the welcome message; see [`Accounts::welcome`].
     pub is_new: bool,
-    /// Whether its groups have rooms, or have had some: see [`Rooms::group_bookmarks`](crate::Rooms::group_bookmarks).
+    /// Whether the account has or had rooms through its groups; see
+    /// [`Rooms::group_bookmarks`](crate::Rooms::group_bookmarks).
     pub has_group_rooms: bool,
-    /// Whether it has bookmarks in private XML (XEP-0049), but no node for them (XEP-0402).
+    /// Whether the account has bookmarks in private XML (XEP-0049) but no PEP bookmarks node (XEP-0402).
     pub has_only_old_bookmarks: bool,
-    /// Whether it has the node for its vCard (XEP-0292).
+    /// Whether the account has a PEP vCard node (XEP-0292).
     pub has_vcard_node: bool,
-    /// Its vCard (XEP-0054) in XML, if it lacks that node or the one for its picture.
+    /// The XEP-0054 vCard as XML, loaded only if the PEP vCard node or avatar node is missing.
     pub unconverted_vcard: Option<Vec<u8>>,
-    /// Configuration of the node for its picture (XEP-0084), if it has that node.
+    /// Configuration of the avatar metadata node (XEP-0084), if it exists.
     pub avatar_config: Option<String>,
-    /// Payload of the last item of that node.
+    /// Payload of the avatar metadata node's latest item.
     pub avatar_metadata: Option<Vec<u8>>,
     /// Result of [`Log::archive_ends`](crate::Log::archive_ends), if it was requested.
     pub archive: Option<Option<ArchiveEnds>>,
 }
 
-/// The data of an account that routing needs.
+/// The account data needed for routing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredProfile {
-    /// The roster, in no order.
+    /// Roster items, in no particular order.
     pub contacts: Vec<RosterItem>,
-    /// Its version.
+    /// The roster version that `contacts` reflects.
     pub roster_version: i64,
-    /// The block list.
+    /// JIDs on the account's blocklist.
     pub blocked: Vec<String>,
-    /// Addresses that the user has written to, the last one last.
+    /// JIDs that the user has sent messages to, most recent last.
     pub correspondents: Vec<String>,
-    /// Bare JIDs of the rooms that it has registered with, sorted, each with the user's nickname there.
+    /// Room registrations as `(bare JID, nickname)` pairs, sorted by JID.
     pub rooms: Vec<(String, String)>,
-    /// The user's choice of messages to archive.
+    /// The user's archiving preferences, if set.
     pub archive: Option<ArchivePreferences>,
-    /// The user's policy for the messages of strangers.
+    /// The user's policy for messages from strangers, if set.
     pub strangers: Option<StrangerPolicy>,
-    /// Push registrations, the oldest first.
+    /// Push registrations, oldest first.
     pub push: Vec<PushService>,
 }
 
-/// Selects [`SessionData`], and perhaps more columns.
+/// Selects the [`SessionData`] columns, optionally followed by extra ones.
 macro_rules! select {
     ($($more:expr)?) => {
         concat!(
@@ -106,8 +108,9 @@ macro_rules! select {
 }
 
 impl Accounts {
-    /// Checks that an earlier login is still valid, like [`Accounts::valid_login`], and reads what its session needs.
-    /// `jid` is the account's bare JID. `with_archive` also reads [`SessionData::archive`].
+    /// Revalidates an earlier login, like [`Accounts::valid_login`], and loads the data for its session.
+    ///
+    /// `jid` is the account's bare JID. [`SessionData::archive`] is loaded only if `with_archive` is set.
     #[crate::boxed]
     pub async fn start_session(
         &self,
@@ -121,6 +124,7 @@ impl Accounts {
             select!(end_columns!("")),
             select!(end_columns!(" FORCE INDEX (message_log_archive)")),
         );
+
         let is_flushed = matches!(timeout(FLUSH_TIMEOUT, self.log.flush_messages()).await, Ok(Ok(())));
         let now = self.clock.now();
         let (sql, more) = match with_archive {
@@ -142,6 +146,7 @@ impl Accounts {
             }
             Err(error) => return Err(error),
         };
+
         let lock = Lock {
             reason: None,
             until: row.maybe_time(2)?,
@@ -149,6 +154,7 @@ impl Accounts {
         if row.int(0)? != credentials_version || row.flag(1)? && lock.is_in_force(now) {
             return Ok(SessionStart::Refused);
         }
+
         let mut archive = None;
         if with_archive {
             let ends = self.log.read_ends(&row, 15)?;
@@ -171,10 +177,10 @@ impl Accounts {
         }))
     }
 
-    /// Reads the data of an account that routing needs.
+    /// Loads an account's routing data in a single query.
     #[crate::boxed]
     pub async fn profile(&self, account: AccountId) -> Result<StoredProfile, StorageError> {
-        // All rows have the columns of a contact, one more text, and the name of their kind.
+        // Every row has the shape of a roster item, plus an extra string and a tag that identifies the row's kind.
         const READ: &str = concat!(
             "SELECT ",
             roster_row::columns!(),
@@ -193,7 +199,7 @@ impl Accounts {
              FROM account_stranger_policies WHERE account_id = ?"
         );
         let mut rows = self.db.rows(READ, &[account.into(); 8]).await?;
-        // By the id of a push registration, and the time of a correspondent.
+        // Orders push registrations by ID and correspondents by time.
         rows.sort_by_cached_key(|row| row.maybe_int(2).ok());
         let mut profile = StoredProfile {
             roster_version: first_version(account),
@@ -218,7 +224,7 @@ impl StoredProfile {
             "room" => self.rooms.push((row.text(0)?, row.text(1)?)),
             "archive" => self.archive.get_or_insert_default().add_rule(row)?,
             "strangers" => self.strangers = Some(StrangerPolicy::stored(&row.text(1)?)),
-            kind => return Err(StorageError::corrupt(format!("a profile has a row of the kind {kind}"))),
+            kind => return Err(StorageError::corrupt(format!("unknown profile row kind {kind}"))),
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Shared block lists (RTBL): copies of lists that others publish, and the state of each copy.
+//! Shared blocklists (RTBLs): local copies of lists published by third parties, and their sync state.
 
 use std::collections::HashSet;
 
@@ -10,36 +10,36 @@ use serde::{Deserialize, Serialize};
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, key};
 use crate::{Blocklist, StorageError};
 
-/// Number of entries that are added or removed in one transaction.
+/// Number of entries added or removed per transaction.
 const STEP: usize = 500;
 
 /// SHA-256 of a bare JID or a domain.
 pub type JidHash = [u8; 32];
 
-/// A shared list that the server follows.
+/// A shared blocklist that the server subscribes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedBlocklist {
-    /// The id. It is never used again.
+    /// List ID. Never reused.
     pub id: i64,
-    /// JID of the publish-subscribe service.
+    /// JID of the PubSub service.
     pub service: String,
-    /// Node that has the list.
+    /// The PubSub node that holds the list.
     pub node: String,
-    /// Host of this server that subscribes.
+    /// The local host that acts as the subscriber.
     pub host: String,
-    /// Grows with every change of the entries.
+    /// Increases whenever the entries change.
     pub version: i64,
     /// Number of entries.
     pub entries: u64,
-    /// Number of refused stanzas and streams.
+    /// Number of stanzas and streams rejected because of this list.
     pub hits: u64,
     /// Result of the last attempt to fetch the list.
     pub state: SharedListState,
-    /// Error that explains the state; may be empty.
+    /// Error message explaining the state; may be empty.
     pub detail: String,
-    /// Time at which the list was last fetched.
+    /// When the list was last fetched.
     pub fetched_at: Option<Timestamp>,
-    /// Time of the next attempt.
+    /// When the next fetch is due.
     pub due_at: Timestamp,
 }
 
@@ -47,17 +47,17 @@ pub struct SharedBlocklist {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SharedListState {
-    /// There was none yet.
+    /// No fetch has been attempted yet.
     New,
-    /// The copy is complete, and the service sends changes.
+    /// The local copy is complete, and the service pushes updates.
     Current,
-    /// The copy is complete, but the service sends no changes.
+    /// The local copy is complete, but the service does not push updates.
     Unsubscribed,
-    /// The service has sent only a part of the list.
+    /// The service returned only part of the list.
     Incomplete,
-    /// The list has more entries than are stored.
+    /// The list exceeds the entry limit and was truncated.
     TooLong,
-    /// The list could not be fetched. The copy stays as it was.
+    /// The fetch failed. The local copy is unchanged.
     Failed,
     /// The service has deleted the list.
     Deleted,
@@ -74,7 +74,7 @@ impl SharedListState {
         Self::Deleted,
     ];
 
-    /// Name in the database and in the REST API.
+    /// Returns the name used in the database and the REST API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -90,18 +90,18 @@ impl SharedListState {
 }
 
 impl Blocklist {
-    /// Follows a list, and makes it due at once. If it is followed already, it keeps its entries. Returns `false` if
-    /// `max_lists` others are followed.
+    /// Subscribes to a list and schedules an immediate fetch. An existing subscription keeps its entries. Returns
+    /// `false` if there are already `max_lists` other lists.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address or the name of the list is too long.
+    /// Returns [`StorageError::TooLarge`] if the service JID or list name is too long.
     #[crate::boxed]
     pub async fn follow(&self, service: &str, node: &str, host: &str, max_lists: u32) -> Result<bool, StorageError> {
         const AGAIN: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
         const ADD: &str = "INSERT INTO shared_blocklists (id, version, service, node, host, entries, hits, state, \
                            detail, due_at) VALUES (?, ?, ?, ?, ?, 0, 0, 'new', '', 0)";
-        let service = key(StaticText("the address of the list, in bytes,"), service, MAX_JID_BYTES)?;
-        let node = key(StaticText("the name of the list, in bytes,"), node, MAX_PART_BYTES)?;
+        let service = key(StaticText("the list service JID, in bytes,"), service, MAX_JID_BYTES)?;
+        let node = key(StaticText("the list name, in bytes,"), node, MAX_PART_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
         if tx.execute(AGAIN, args![host, service, node]).await? == 0 {
             let lists = tx.row("SELECT COUNT(*) FROM shared_blocklists", args![]).await?;
@@ -115,7 +115,7 @@ impl Blocklist {
         Ok(true)
     }
 
-    /// Deletes a shared list with its entries.
+    /// Deletes a shared list and its entries.
     #[crate::boxed]
     pub async fn unfollow(&self, id: i64) -> Result<(), StorageError> {
         let (mut tx, _) = self.begin_change().await?;
@@ -124,7 +124,7 @@ impl Blocklist {
         self.commit_change(tx).await
     }
 
-    /// Reads all shared lists, the oldest first.
+    /// Returns all shared lists, oldest first.
     #[crate::boxed]
     pub async fn shared_lists(&self) -> Result<Vec<SharedBlocklist>, StorageError> {
         const LIST: &str = "SELECT id, service, node, host, version, entries, hits, state, detail, fetched_at, due_at \
@@ -137,15 +137,15 @@ impl Blocklist {
     #[crate::boxed]
     pub async fn shared_entries(&self, id: i64) -> Result<HashSet<JidHash>, StorageError> {
         const ENTRIES: &str = "SELECT hash FROM shared_blocklist_entries WHERE list_id = ?";
-        let damaged = |_| StorageError::corrupt("an entry of a shared block list is no hash");
+        let damaged = |_| StorageError::corrupt("invalid hash in a shared blocklist");
         let rows = self.db.rows(ENTRIES, args![id]).await?;
         rows.iter()
             .map(|row| JidHash::try_from(row.bytes(0)?).map_err(damaged))
             .collect()
     }
 
-    /// Removes and adds entries of a shared list, in small steps. Returns `false` if entries were left out, because the
-    /// list has `max_entries`.
+    /// Removes and adds list entries in small batches. Returns `false` if some were skipped because the list reached
+    /// `max_entries`.
     #[crate::boxed]
     pub async fn change_shared(
         &self,
@@ -180,10 +180,11 @@ impl Blocklist {
         );
         const CHANGED: &str = "UPDATE shared_blocklists SET entries = ?, version = ? WHERE id = ?";
         let (mut tx, version) = self.begin_change().await?;
-        // An administrator may have removed the list meanwhile.
+        // An administrator may have removed the list in the meantime.
         let Some(row) = tx.row(ENTRIES, args![id]).await? else {
             return Ok(true);
         };
+
         let before = row.int(0)?;
         let (mut entries, mut has_room) = (before, true);
         for hash in removed {
@@ -196,6 +197,7 @@ impl Blocklist {
             }
             entries += i64::from(tx.execute(ADD, args![id, hash.as_slice()]).await? > 0);
         }
+
         if entries != before {
             tx.execute(CHANGED, args![entries, version, id]).await?;
             self.commit_change(tx).await?;
@@ -203,7 +205,7 @@ impl Blocklist {
         Ok(has_room)
     }
 
-    /// Records the state of a shared list, and the time of the next attempt. `fetched_at` stays if it is `None`.
+    /// Records a list's state and next fetch time. A `fetched_at` of `None` leaves the stored value unchanged.
     #[crate::boxed]
     pub async fn set_shared_state(
         &self,
@@ -232,7 +234,7 @@ impl SharedBlocklist {
             version: row.int(4)?,
             entries: row.int(5)?.unsigned_abs(),
             hits: row.int(6)?.unsigned_abs(),
-            // A later version may know more states.
+            // A newer release may have stored a state that this one does not know.
             state: state.unwrap_or(SharedListState::Failed),
             detail: row.text(8)?,
             fetched_at: row.maybe_time(9)?,

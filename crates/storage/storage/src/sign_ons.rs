@@ -1,4 +1,4 @@
-//! Single sign-on: the people who have logged in at a provider, and the codes that they came with.
+//! Single sign-on (SSO) state: users' sign-ons with identity providers, and used authorization codes.
 
 use std::time::Duration;
 
@@ -8,22 +8,23 @@ use crate::db::{Row, Sql, args};
 use crate::grants::{Extent, Holders};
 use crate::{AccountId, Accounts, HostId, RevocationEvent, StorageError};
 
-/// Time for which a used code is remembered. RFC 6749 §4.1.2 recommends that a code lives ten minutes at most.
+/// How long used codes are retained to detect replays. RFC 6749 §4.1.2 recommends a maximum code lifetime of ten
+/// minutes.
 const CODE_MEMORY: Duration = Duration::from_hours(1);
 
-/// A person who has logged in at a provider.
+/// A user's sign-on with an identity provider.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SignOn {
-    /// The account.
+    /// The user's local account.
     pub account: AccountId,
-    /// Encrypted token with which the provider is asked about the person, if it has given one.
+    /// Encrypted refresh token for revalidating the user, if the provider issued one.
     pub refresh_token: Option<Vec<u8>>,
-    /// Last time at which the provider knew the person.
+    /// When the provider last confirmed the user.
     pub confirmed_at: Timestamp,
 }
 
 impl Accounts {
-    /// Notes that a provider knows a person now. Without a new `refresh_token`, the earlier one stays.
+    /// Records that a provider has just confirmed a user. If `refresh_token` is `None`, the existing token is kept.
     #[crate::boxed]
     pub async fn confirm_sign_on(
         &self,
@@ -45,7 +46,7 @@ impl Accounts {
             .map(|_| ())
     }
 
-    /// Reads a page of the people of a provider, in the order of their accounts.
+    /// Returns a page of a provider's sign-ons, ordered by account ID.
     #[crate::boxed]
     pub async fn sign_ons(
         &self,
@@ -71,7 +72,7 @@ impl Accounts {
         rows.iter().map(read).collect()
     }
 
-    /// Whether this is still the refresh token of a person. A new sign-on replaces it.
+    /// Returns whether `sign_on` still holds the user's current refresh token, which a new sign-on replaces.
     #[crate::boxed]
     pub async fn is_current_sign_on(&self, sign_on: &SignOn, source: &str) -> Result<bool, StorageError> {
         const TOKEN: &str = "SELECT refresh_token FROM sign_ons WHERE account_id = ? AND source_name = ?";
@@ -79,7 +80,7 @@ impl Accounts {
         Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&sign_on.refresh_token))
     }
 
-    /// Forgets a person's sign-on at a provider. This is a [`RevocationEvent::SignOnEnded`].
+    /// Deletes a user's sign-on with a provider and applies [`RevocationEvent::SignOnEnded`].
     #[crate::boxed]
     pub async fn end_sign_on(&self, account: AccountId, source: &str) -> Result<(), StorageError> {
         const FORGET: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
@@ -97,7 +98,8 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
-    /// Notes the use of the authorization code with this SHA-256. Returns `false` if it was used before, on any server.
+    /// Marks an authorization code, given as its SHA-256 hash, as used. Returns `false` if it was already used on any
+    /// node.
     #[crate::boxed]
     pub async fn use_sign_on_code(&self, code_hash: &[u8]) -> Result<bool, StorageError> {
         const USE: &str = "INSERT INTO sign_on_codes (code_hash, used_at) VALUES (?, ?)";
@@ -107,7 +109,7 @@ impl Accounts {
         }
     }
 
-    /// Forgets old codes, and returns their number.
+    /// Deletes used codes that are past their retention period and returns the number deleted.
     #[crate::boxed]
     pub async fn delete_old_sign_on_codes(&self) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM sign_on_codes WHERE used_at < ?";

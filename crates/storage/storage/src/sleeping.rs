@@ -1,4 +1,5 @@
-//! Sessions of devices with push, which outlive their server, and the room messages that are kept for these devices.
+//! Hibernation state: session records that let push-enabled devices survive the loss of their node, and the room
+//! messages buffered for those devices.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,44 +9,44 @@ use jiff::Timestamp;
 use crate::db::{Db, Sql, Transaction, args};
 use crate::{AccountId, Cutoff, LogId, ServerClock, StorageError};
 
-/// A session with its record. The account and the resource identify it.
+/// Identifies a stored session. There is at most one per account and resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SleepingSession {
-    /// The account.
+    /// The session's account.
     pub account: AccountId,
-    /// Resourcepart of the session.
+    /// The session's resource.
     pub resource: String,
     /// Full JID.
     pub jid: String,
-    /// ID with which its client resumes the stream (XEP-0198 §5).
+    /// The stream resumption ID (XEP-0198 §5).
     pub stream: String,
 }
 
-/// A change of the records or of the kept messages.
+/// An update to the stored hibernation state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SleepChange {
-    /// Stores the record of a session. It replaces one with the same resource.
+    /// Stores a session record, replacing any existing one for the same resource.
     Save(SleepingSession, Vec<u8>),
-    /// Deletes the record of a session, unless a later stream has replaced it.
+    /// Deletes a session record, unless a newer stream has replaced it.
     Delete(SleepingSession),
-    /// Keeps a message for the device with this resource. The ID is a new one of the message log.
+    /// Buffers a message for the device with this resource, under a newly generated log ID.
     Keep(AccountId, String, LogId, Vec<u8>),
-    /// Deletes kept messages.
+    /// Deletes buffered messages.
     Discard(AccountId, Vec<LogId>),
-    /// Stores the progress of the server.
+    /// Stores the node's wake-up progress.
     Progress(WakeProgress),
 }
 
-/// How far a server has woken devices for the messages of rooms.
+/// A node's progress in waking devices for room messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WakeProgress {
     /// Devices have been woken for all messages up to this time.
     pub until: Timestamp,
-    /// Hashes of the last messages before that time.
+    /// Hashes of the most recent messages before `until`.
     pub recent: Vec<u64>,
 }
 
-/// Records of sessions and kept messages. A record belongs to a server, which is known by its key.
+/// Store for session records and buffered messages. Each record is owned by one node, identified by its key.
 #[derive(Clone)]
 pub struct Sleeping {
     db: Db,
@@ -53,20 +54,20 @@ pub struct Sleeping {
 }
 
 impl Sleeping {
-    /// Maximum number of kept messages that are read at once.
+    /// Maximum number of buffered messages returned per query.
     pub const KEPT_MAX: u16 = 2048;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
     }
 
-    /// Applies the changes of a server in one transaction, in their order. Those of deleted accounts are left out.
+    /// Applies a node's changes in order, in a single transaction. Changes for deleted accounts are skipped.
     #[crate::boxed]
     pub async fn apply(&self, server: &str, changes: &[SleepChange]) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
         let mut tx = self.db.begin().await?;
         let mut existing = BTreeSet::new();
-        // All nodes lock accounts in the same order.
+        // Lock accounts in a consistent order to avoid deadlocks.
         for account in changes.iter().filter_map(SleepChange::account).collect::<BTreeSet<_>>() {
             if tx.row(LOCK, args![account]).await?.is_some() {
                 existing.insert(account);
@@ -80,7 +81,7 @@ impl Sleeping {
         tx.commit().await
     }
 
-    /// Reads the keys of the servers that have records.
+    /// Returns the keys of all nodes that own session records.
     #[crate::boxed]
     pub async fn servers(&self) -> Result<Vec<String>, StorageError> {
         const SERVERS: &str = "SELECT DISTINCT server_key FROM sleeping_sessions";
@@ -88,7 +89,7 @@ impl Sleeping {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Reads the sessions of which a server has records.
+    /// Returns the sessions whose records a node owns.
     #[crate::boxed]
     pub async fn sessions(&self, server: &str) -> Result<Vec<SleepingSession>, StorageError> {
         const LIST: &str = "SELECT account_id, resource, jid, stream_id FROM sleeping_sessions WHERE server_key = ?";
@@ -104,7 +105,7 @@ impl Sleeping {
         sessions.collect()
     }
 
-    /// Reads the last progress of a server. The default stands for none.
+    /// Returns a node's last stored progress, or the default if there is none.
     #[crate::boxed]
     pub async fn progress(&self, server: &str) -> Result<WakeProgress, StorageError> {
         const READ: &str = "SELECT woken_until, recent FROM sleeping_progress WHERE server_key = ?";
@@ -118,7 +119,7 @@ impl Sleeping {
         })
     }
 
-    /// Reads the record of an account's stream.
+    /// Looks up a session record by account and stream ID.
     #[crate::boxed]
     pub async fn record(&self, account: AccountId, stream: &str) -> Result<Option<Vec<u8>>, StorageError> {
         const READ: &str = "SELECT record FROM sleeping_sessions WHERE account_id = ? AND stream_id = ?";
@@ -126,7 +127,7 @@ impl Sleeping {
         row.map(|row| row.bytes(0)).transpose()
     }
 
-    /// Gives the record of a session to another server. Returns false if the server `from` does not have it any more.
+    /// Transfers a session record between nodes. Returns `false` if `from` no longer owns it.
     #[crate::boxed]
     pub async fn take_over(&self, session: &SleepingSession, from: &str, to: &str) -> Result<bool, StorageError> {
         const TAKE_OVER: &str = "UPDATE sleeping_sessions SET server_key = ? \
@@ -135,7 +136,7 @@ impl Sleeping {
         Ok(self.db.execute(TAKE_OVER, values).await? > 0)
     }
 
-    /// Deletes the record of a session, if this server still has it.
+    /// Deletes a session record, provided that the given node still owns it.
     #[crate::boxed]
     pub async fn delete(&self, session: &SleepingSession, server: &str) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ? AND server_key = ?";
@@ -143,8 +144,10 @@ impl Sleeping {
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 
-    /// Reads the oldest messages that are kept for a device: for its resource, and for resources that have lost their
-    /// push registration, because the device has changed its resource.
+    /// Returns the oldest messages buffered for a device.
+    ///
+    /// Includes messages for resources that no longer have a push registration, since the device may have changed its
+    /// resource.
     #[crate::boxed]
     pub async fn kept(&self, account: AccountId, resource: &str) -> Result<Vec<(LogId, Vec<u8>)>, StorageError> {
         const KEPT: &str = "SELECT id, stanza FROM sleeping_messages WHERE account_id = ? AND (resource = ? \
@@ -155,7 +158,7 @@ impl Sleeping {
         rows.iter().map(|row| Ok((row.log_id(0)?, row.bytes(1)?))).collect()
     }
 
-    /// Reads the number of an account's kept messages, and their size in bytes.
+    /// Returns the count and total size in bytes of an account's buffered messages.
     #[crate::boxed]
     pub async fn usage(&self, account: AccountId) -> Result<(usize, usize), StorageError> {
         const USAGE: Sql = Sql::differing(
@@ -171,7 +174,7 @@ impl Sleeping {
         Ok((number(0)?, number(1)?))
     }
 
-    /// Deletes the kept messages and the progress of servers from before this time.
+    /// Deletes buffered messages and progress records older than the cutoff.
     #[crate::boxed]
     pub async fn delete_older(&self, time: Cutoff) -> Result<(), StorageError> {
         const MESSAGES: &str = "DELETE FROM sleeping_messages WHERE id < ?";
@@ -192,7 +195,7 @@ impl SleepChange {
         }
     }
 
-    /// Each change can be repeated: a commit that has failed may have been made.
+    /// Applies the change. Must be idempotent, because a commit that reported an error may still have succeeded.
     async fn apply(&self, tx: &mut Transaction, server: &str) -> Result<(), StorageError> {
         const SAVE: Sql = Sql::differing(
             "INSERT INTO sleeping_sessions (account_id, resource, jid, stream_id, server_key, record) \

@@ -1,4 +1,4 @@
-//! Accounts that belong to a source of accounts, such as an LDAP directory.
+//! Accounts managed by an authentication backend, such as an LDAP directory.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -13,30 +13,30 @@ use crate::{
     roster_row::columns,
 };
 
-/// The tie between an account and the sources of its host.
+/// Links an account to one of its host's authentication backends.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceLink {
-    /// Name of the source that has the account. The host may no longer have that source.
+    /// Name of the backend that manages the account. The backend may have since been removed from the host.
     pub source: Option<String>,
-    /// The last answers of sources, encoded by the crate `auth_backends`.
+    /// The most recent backend responses, encoded by the `auth_backends` crate.
     pub data: String,
-    /// Time since which the source does not let the person in.
+    /// When the backend stopped granting the user access.
     pub left_at: Option<Timestamp>,
-    /// Name in shared rosters; may be empty.
+    /// Display name for shared rosters; may be empty.
     pub display_name: String,
 }
 
-/// An account, as a comparison with a source needs it.
+/// The account data needed for a backend sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceAccount {
-    /// The account.
+    /// The stored account, including its backend link.
     pub account: Account,
-    /// Whether it has a vCard that was not edited since the source has put its profile into it.
+    /// Whether the account has a vCard that has not been edited since the backend populated it.
     pub has_profile: bool,
 }
 
 impl SourceLink {
-    /// Name of the only source that a host could have before schema 14.
+    /// Name of the single backend that a host could have before schema version 14.
     pub const FIRST_SOURCE: &str = "ldap";
 
     /// Reads the five columns that start at `first`.
@@ -51,7 +51,7 @@ impl SourceLink {
 }
 
 impl Accounts {
-    /// Reads a page of all accounts of a host whose localparts sort after `after`.
+    /// Returns a page of a host's accounts in localpart order, starting after `after`.
     #[crate::boxed]
     pub async fn for_comparison(
         &self,
@@ -73,10 +73,11 @@ impl Accounts {
         rows.iter().map(read).collect()
     }
 
-    /// Replaces the link of an account. Returns `false` and changes nothing if it is no longer equal to `from`.
+    /// Replaces an account's link if it still equals `from`. Otherwise changes nothing and returns `false`.
     ///
-    /// A departure is a [`RevocationEvent::DroppedByBackend`], and another source a [`RevocationEvent::BackendChanged`].
-    /// `noticed` is an event that only the caller can detect, such as a new password.
+    /// Losing access triggers [`RevocationEvent::DroppedByBackend`], and switching backends triggers
+    /// [`RevocationEvent::BackendChanged`]. Pass any event that only the caller can detect, such as a password change,
+    /// as `extra_event`.
     #[crate::boxed]
     pub async fn relink(
         &self,
@@ -88,7 +89,8 @@ impl Accounts {
         self.replace_link(account, from, to, noticed, Extent::All).await
     }
 
-    /// Like [`Self::relink`], but a departure spares the role itself. Everything that derives from the role ends.
+    /// Like [`Self::relink`], but an account that loses access keeps its role. Everything derived from the role is
+    /// still revoked.
     #[crate::boxed]
     pub async fn relink_keeping_role(
         &self,
@@ -122,10 +124,12 @@ impl Accounts {
             {
                 return Ok(false);
             }
+
             let source = to.source.as_deref().unwrap_or(SourceLink::FIRST_SOURCE);
             let (data, name) = (to.data.as_str(), to.display_name.as_str());
             tx.execute(SET, args![to.source.is_some(), source, data, to.left_at, name, account])
                 .await?;
+
             if from.left_at.is_none() && to.left_at.is_some() {
                 tx.revoke_within(Holders::Account(account), RevocationEvent::DroppedByBackend, departure)
                     .await?;
@@ -142,6 +146,7 @@ impl Accounts {
                 };
                 self.log.events.write_of_account(&mut tx, account, event).await?;
             }
+
             tx.commit().await?;
             if is_renamed {
                 self.db.notify().await;
@@ -151,7 +156,7 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
-    /// Applies [`RevocationEvent::BackendRemoved`] to all accounts of a source. Returns their IDs and localparts.
+    /// Applies [`RevocationEvent::BackendRemoved`] to all of a backend's accounts and returns their IDs and localparts.
     #[crate::boxed]
     pub async fn end_access_by_source(
         &self,
@@ -175,8 +180,10 @@ impl Accounts {
         self.logins.changing(None, change).await
     }
 
-    /// Gives imported data and a lock to an account that a source has made. Returns `false` and changes nothing if the
-    /// account was used or imported before. Contact requests that it has got meanwhile stay.
+    /// Imports data into an account that a backend created, and locks the account. Pending inbound subscription
+    /// requests are preserved.
+    ///
+    /// Returns `false` without changing anything if the account has already been used or imported.
     #[crate::boxed]
     pub async fn fill_unused(
         &self,
@@ -197,6 +204,7 @@ impl Accounts {
             if locked == 0 || tx.execute(IMPORT, args![account]).await? == 0 {
                 return Ok(false);
             }
+
             if data.card.is_some() {
                 tx.execute("DELETE FROM vcards WHERE account_id = ?", args![account])
                     .await?;
@@ -213,7 +221,7 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Deletes a roster that has only requests of others. Returns them together with `contacts`.
+    /// Deletes a roster that contains only inbound subscription requests, and returns those merged into `contacts`.
     async fn take_requests(
         &mut self,
         account: AccountId,

@@ -1,23 +1,23 @@
-//! Requests and results of the comparisons of accounts with their sources. All servers see them.
+//! Authentication backend sync requests and results, shared by all nodes.
 
 use crate::db::{Row, Sql, args};
 use crate::{Accounts, HostId, StorageError};
 
-/// State of the comparisons with one source.
+/// Sync state of one authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourceComparison {
     /// Domain of the host.
     pub domain: String,
-    /// Name of the source.
+    /// Name of the backend.
     pub source: String,
-    /// Number of comparisons that administrators have asked for.
+    /// Number of syncs that administrators have requested.
     pub requests: i64,
-    /// Result of the last comparison, encoded by the crate `auth_backends`.
+    /// Result of the last sync, encoded by the `auth_backends` crate.
     pub report: Option<Vec<u8>>,
 }
 
 impl Accounts {
-    /// Reads the state of all sources that were ever compared.
+    /// Returns the state of every backend for which a sync has been requested or run.
     #[crate::boxed]
     pub async fn comparisons(&self) -> Result<Vec<SourceComparison>, StorageError> {
         const ALL: &str = "SELECT h.domain, c.source_name, c.requests, c.report FROM source_comparisons c \
@@ -33,7 +33,7 @@ impl Accounts {
         self.db.rows(ALL, args![]).await?.iter().map(read).collect()
     }
 
-    /// Counts a request for a comparison.
+    /// Requests a sync by incrementing the backend's request counter.
     #[crate::boxed]
     pub async fn request_comparison(&self, host: HostId, source: &str) -> Result<(), StorageError> {
         const REQUEST: Sql = Sql::differing(
@@ -45,7 +45,7 @@ impl Accounts {
         self.db.execute(REQUEST, args![host.get(), source]).await.map(|_| ())
     }
 
-    /// Stores the result of a comparison.
+    /// Stores the result of a sync, replacing the previous one.
     #[crate::boxed]
     pub async fn report_comparison(&self, host: HostId, source: &str, report: &[u8]) -> Result<(), StorageError> {
         const REPORT: Sql = Sql::differing(

@@ -1,4 +1,4 @@
-//! Use of each host, one row for each day in UTC. The servers add to the row of the present day.
+//! Usage statistics, with one row per host and UTC day. All nodes contribute to the current day's row.
 
 use jiff::Timestamp;
 
@@ -6,24 +6,24 @@ use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{Cutoff, HostId, StorageError};
 
-/// Use of a host on one day.
+/// A host's usage on one day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DayStatistics {
     /// Start of the day, UTC.
     pub at: Timestamp,
     /// Accounts that logged in.
     pub active_accounts: u64,
-    /// New accounts.
+    /// Accounts created.
     pub new_accounts: u64,
-    /// Messages that users of the host sent.
+    /// Messages sent by the host's users.
     pub messages: u64,
-    /// Highest number of client sessions at the same time.
+    /// Peak number of concurrent client sessions.
     pub sessions: u64,
 }
 
 const DAYS: Slots = Slots(crate::days(1));
 
-/// The statistics of all hosts.
+/// Store for daily per-host statistics.
 #[derive(Clone)]
 pub struct Statistics {
     db: Db,
@@ -34,7 +34,7 @@ impl Statistics {
         Self { db }
     }
 
-    /// Adds messages to those of a day. `at` is a time on that day.
+    /// Adds to the message count for the day containing `at`.
     #[crate::boxed]
     pub async fn add_messages(&self, host: HostId, at: Timestamp, messages: u64) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
@@ -50,11 +50,11 @@ impl Statistics {
         tx.commit().await
     }
 
-    /// Counts the accounts of a day, and notes the number of sessions. Of all calls on a day, the highest values stay.
-    /// `at` is a time on that day.
+    /// Records the account and session counts for the day containing `at`. Repeated calls keep the maximum of each
+    /// value.
     #[crate::boxed]
     pub async fn record(&self, host: HostId, at: Timestamp, sessions: u64) -> Result<(), StorageError> {
-        // The index of MySQL has the column, and the others an expression.
+        // MySQL indexes the plain column, whereas the other databases use an expression index.
         const ACTIVE: Sql = Sql::differing(
             "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND COALESCE(last_login, 0) >= ?",
             "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND last_login >= ?",
@@ -77,6 +77,7 @@ impl Statistics {
              new_accounts = GREATEST(new_accounts, VALUES(new_accounts)), \
              sessions = GREATEST(sessions, VALUES(sessions))",
         );
+
         let day = DAYS.number_at(at);
         let mut counts = [0, 0];
         for (count, sql) in counts.iter_mut().zip([ACTIVE, NEW.into()]) {
@@ -89,8 +90,7 @@ impl Statistics {
         self.db.execute(RECORD, values).await.map(|_| ())
     }
 
-    /// Reads the days of a host since `from`. The oldest day comes first. Days on
-    /// which no server ran are missing.
+    /// Returns a host's daily statistics since `from`, oldest first. Days on which no node was running are omitted.
     #[crate::boxed]
     pub async fn since(&self, host: HostId, from: Timestamp) -> Result<Vec<DayStatistics>, StorageError> {
         const SINCE: &str = "SELECT day, active_accounts, new_accounts, messages, sessions FROM host_statistics \
@@ -100,7 +100,7 @@ impl Statistics {
         rows.iter().map(DayStatistics::read).collect()
     }
 
-    /// Deletes the days of all hosts before `before`.
+    /// Deletes all hosts' statistics for days before the cutoff and returns the number of rows deleted.
     #[crate::boxed]
     pub async fn prune(&self, before: Cutoff) -> Result<u64, StorageError> {
         let prune = "DELETE FROM host_statistics WHERE day < ?";

@@ -1,4 +1,4 @@
-//! The open storage, with one handle per kind of data.
+//! `Storage`, the crate's entry point, which opens the database and exposes one store per kind of data.
 
 use jiff::Timestamp;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::{
     StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, Waiting, log, login_cache::LoginCache, migrate,
 };
 
-/// An open database. Clones share it.
+/// Cloneable handle to an open database.
 #[derive(Clone)]
 pub struct Storage {
     inner: Arc<Inner>,
@@ -70,8 +70,8 @@ struct Inner {
 }
 
 impl Storage {
-    /// Connects and compares the version of the tables with this program. Changes nothing, except that a missing SQLite
-    /// file is created.
+    /// Connects and checks the schema version against this binary. Changes nothing, except that a missing SQLite file
+    /// is created.
     #[crate::boxed]
     pub async fn inspect(options: &Options) -> Result<Inspection, StorageError> {
         let db = Db::connect(options).await?;
@@ -80,7 +80,7 @@ impl Storage {
         inspection
     }
 
-    /// Connects to each host of the URL, and returns the risks for a failover. Changes nothing.
+    /// Connects to every database server in the URL and reports any failover risks. Changes nothing.
     #[crate::boxed]
     pub async fn inspect_standbys(options: &Options) -> Result<Vec<crate::FailoverRisk>, StorageError> {
         let db = Db::connect(options).await?;
@@ -105,13 +105,14 @@ impl Storage {
         outcome
     }
 
-    /// Connects, migrates the tables (one process at a time) and starts the writer of the message log.
+    /// Connects, applies pending migrations (one process at a time) and starts the message log writer.
     #[crate::boxed]
     pub async fn open(options: &Options) -> Result<Self, StorageError> {
         let db = Db::connect(options).await?;
         requirements::warn_unless_durable(&db).await?;
         migrate::run(&db, options.clock.now()).await?;
         db.enforce_epoch().await?;
+
         let clock = Arc::new(ServerClock::new(Arc::clone(&options.clock)));
         let ids = Arc::new(LogClock::new(clock.clone(), options.node));
         let clock_checks = ClockChecks::open(db.clone(), clock.clone(), Arc::clone(&ids)).await?;
@@ -121,6 +122,7 @@ impl Storage {
             true => LoginCache::for_outages(db.clone()),
             false => LoginCache::new(options.cache_logins),
         };
+
         let inner = Inner {
             backups: Backups::new(db.clone(), options.clone()),
             hosts: Hosts::new(db.clone(), clock.clone(), log.clone(), logins.clone()),
@@ -173,36 +175,36 @@ impl Storage {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The kind of database.
+    /// Returns which database engine is in use.
     #[must_use]
     pub fn kind(&self) -> DatabaseKind {
         self.inner.db.kind()
     }
 
-    /// Whether a database server has answered nothing for some seconds, although it was asked.
+    /// Returns whether the database server has failed to respond to queries for several seconds.
     #[must_use]
     pub fn is_away(&self) -> bool {
         self.inner.db.is_away()
     }
 
-    /// Whether the database works, but queries have to wait for a connection.
+    /// Returns whether the database is reachable but queries are waiting for a connection.
     #[must_use]
     pub fn is_congested(&self) -> bool {
         let db = &self.inner.db;
         db.readers.as_ref().unwrap_or(&db.pool).counts().waiting > 0 && !db.is_away()
     }
 
-    /// Runs a trivial query, to check that the database answers.
+    /// Runs a trivial query to check that the database responds.
     #[crate::boxed]
     pub async fn check(&self) -> Result<(), StorageError> {
         self.inner.db.row("SELECT 1", args![]).await.map(|_| ())
     }
 
-    /// Writes the queued messages to the log, then closes the connections.
+    /// Flushes the message log, then closes all connections.
     ///
     /// # Errors
-    /// [`StorageError::Unavailable`] if the queued messages cannot be written. They were not acknowledged to their
-    /// senders.
+    /// Returns [`StorageError::Unavailable`] if the queued messages cannot be written. Those messages have not been
+    /// acknowledged to their senders.
     #[crate::boxed]
     pub async fn close(&self) -> Result<(), StorageError> {
         let flushed = self.inner.log.close().await;
@@ -211,307 +213,307 @@ impl Storage {
         flushed
     }
 
-    /// Copies of the whole database.
+    /// Returns the handle for database backups and restores.
     #[must_use]
     pub fn backups(&self) -> &Backups {
         &self.inner.backups
     }
 
-    /// Journal of changes to data that servers cache.
+    /// Returns the journal of changes to data that nodes cache.
     #[must_use]
     pub fn journal(&self) -> crate::Journal {
         crate::Journal::new(self.inner.db.clone())
     }
 
-    /// XMPP domains of this deployment.
+    /// Returns the store for virtual hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         &self.inner.hosts
     }
 
-    /// Groups of accounts, shown in rosters.
+    /// Returns the store for groups (shared rosters).
     #[must_use]
     pub fn groups(&self) -> &Groups {
         &self.inner.groups
     }
 
-    /// Accounts and their credentials.
+    /// Returns the store for accounts and their credentials.
     #[must_use]
     pub fn accounts(&self) -> &Accounts {
         &self.inner.accounts
     }
 
-    /// The last failed login of each account.
+    /// Returns the store for each account's last failed login.
     #[must_use]
     pub fn failed_logins(&self) -> &FailedLogins {
         &self.inner.failed_logins
     }
 
-    /// Uploaded files.
+    /// Returns the store for uploaded files.
     #[must_use]
     pub fn files(&self) -> &Files {
         &self.inner.files
     }
 
-    /// Invitations of new users.
+    /// Returns the store for user invitations.
     #[must_use]
     pub fn invitations(&self) -> &Invitations {
         &self.inner.invitations
     }
 
-    /// Administrators and their roles.
+    /// Returns the store for administrators and their roles.
     #[must_use]
     pub fn administrators(&self) -> &Administrators {
         &self.inner.administrators
     }
 
-    /// Login sessions of the web console.
+    /// Returns the store for admin console sessions.
     #[must_use]
     pub fn console_sessions(&self) -> &ConsoleSessions {
         &self.inner.console_sessions
     }
 
-    /// Warnings that administrators have dismissed in the console.
+    /// Returns the store for warnings dismissed in the admin console.
     #[must_use]
     pub fn dismissed_warnings(&self) -> &DismissedWarnings {
         &self.inner.dismissed_warnings
     }
 
-    /// Serious warnings that administrators got as a message.
+    /// Returns the store for serious warnings already sent to administrators.
     #[must_use]
     pub fn reported_warnings(&self) -> &ReportedWarnings {
         &self.inner.reported_warnings
     }
 
-    /// The last results of the self-test.
+    /// Returns the store for the latest self-test results.
     #[must_use]
     pub fn self_tests(&self) -> &crate::SelfTests {
         &self.inner.self_tests
     }
 
-    /// The same, as a time.
+    /// Returns the current time according to the storage clock.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         self.inner.clock.now()
     }
 
-    /// The checked clock, which also converts between log IDs and times.
+    /// Returns the validated clock, which also converts between log IDs and times.
     #[must_use]
     pub fn clock(&self) -> &Arc<ServerClock> {
         &self.inner.clock
     }
 
-    /// The checks behind [`Storage::clock`].
+    /// Returns the checks that validate [`Storage::clock`].
     #[must_use]
     pub fn clock_checks(&self) -> &ClockChecks {
         &self.inner.clock_checks
     }
 
-    /// The cutoff for deleting data older than this number of days: see [`ServerClock::cutoff`].
+    /// Returns the cutoff for deleting data older than `days` days; see [`ServerClock::cutoff`].
     #[must_use]
     pub fn cutoff_days(&self, days: u32) -> Cutoff {
         self.inner.clock.cutoff(crate::days(days))
     }
 
-    /// The time this number of days ago. Deletions use [`Storage::cutoff_days`] instead.
+    /// Returns the time `days` days ago. For deletions, use [`Storage::cutoff_days`] instead.
     #[must_use]
     pub fn days_ago(&self, days: u32) -> Timestamp {
         crate::earlier(self.now(), crate::days(days))
     }
 
-    /// Second factors of administrators.
+    /// Returns the store for administrators' 2FA enrollments.
     #[must_use]
     pub fn second_factors(&self) -> &SecondFactors {
         &self.inner.second_factors
     }
 
-    /// Tokens for the REST API.
+    /// Returns the store for REST API tokens.
     #[must_use]
     pub fn api_tokens(&self) -> &ApiTokens {
         &self.inner.api_tokens
     }
 
-    /// ACME accounts, orders and challenges.
+    /// Returns the store for ACME accounts, orders and challenges.
     #[must_use]
     pub fn acme(&self) -> &Acme {
         &self.inner.acme
     }
 
-    /// Certificates that all nodes share.
+    /// Returns the store for certificates shared by all nodes.
     #[must_use]
     pub fn stored_certificates(&self) -> &StoredCertificates {
         &self.inner.stored_certificates
     }
 
-    /// Audit log of administrative actions.
+    /// Returns the audit log of administrative actions.
     #[must_use]
     pub fn audit(&self) -> &AuditLog {
         &self.inner.audit
     }
 
-    /// Events for other programs.
+    /// Returns the store for integration events.
     #[must_use]
     pub fn events(&self) -> &crate::Events {
         &self.inner.log.events
     }
 
-    /// Webhooks, feeds, hooks and rules.
+    /// Returns the store for webhooks, feeds, hooks and rules.
     #[must_use]
     pub fn integrations(&self) -> &crate::Integrations {
         &self.inner.integrations
     }
 
-    /// Idempotency keys of the messages that programs send.
+    /// Returns the store for idempotency keys of messages sent through the API.
     #[must_use]
     pub fn idempotency_keys(&self) -> &crate::IdempotencyKeys {
         &self.inner.idempotency_keys
     }
 
-    /// XEP-0484 login tokens of clients.
+    /// Returns the store for client login tokens (XEP-0484).
     #[must_use]
     pub fn tokens(&self) -> &Tokens {
         &self.inner.tokens
     }
 
-    /// Clients that have logged in to an account.
+    /// Returns the store for devices that have logged in to an account.
     #[must_use]
     pub fn devices(&self) -> &Devices {
         &self.inner.devices
     }
 
-    /// Rosters (contact lists).
+    /// Returns the store for rosters.
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.inner.roster
     }
 
-    /// Message log: offline messages and the archive.
+    /// Returns the message log, which holds offline messages and archives.
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.inner.log
     }
 
-    /// Preferences and limits of the archives.
+    /// Returns the store for archive preferences and limits.
     #[must_use]
     pub fn archives(&self) -> &Archives {
         &self.inner.archives
     }
 
-    /// XEP-0054 vCards.
+    /// Returns the store for vCards (XEP-0054).
     #[must_use]
     pub fn vcards(&self) -> &Vcards {
         &self.inner.vcards
     }
 
-    /// XEP-0049 private XML.
+    /// Returns the store for private XML (XEP-0049).
     #[must_use]
     pub fn private(&self) -> &PrivateXml {
         &self.inner.private
     }
 
-    /// XEP-0191 block lists.
+    /// Returns the store for per-user blocklists (XEP-0191).
     #[must_use]
     pub fn blocking(&self) -> &Blocking {
         &self.inner.blocking
     }
 
-    /// The block list of the server, and shared block lists.
+    /// Returns the store for the server-wide blocklist and shared blocklists.
     #[must_use]
     pub fn blocklist(&self) -> &Blocklist {
         &self.inner.blocklist
     }
 
-    /// Everything that waits for accounts, for its removal after a block.
+    /// Returns the handle for purging pending deliveries from blocked senders.
     #[must_use]
     pub fn waiting(&self) -> &Waiting {
         &self.inner.waiting
     }
 
-    /// Addresses that users have written to.
+    /// Returns the store for JIDs that users have sent messages to.
     #[must_use]
     pub fn correspondents(&self) -> &crate::Correspondents {
         &self.inner.correspondents
     }
 
-    /// Traces of messages.
+    /// Returns the store for delivery traces.
     #[must_use]
     pub fn traces(&self) -> &crate::Traces {
         &self.inner.traces
     }
 
-    /// Sessions that outlive their server.
+    /// Returns the store for hibernated sessions, which outlive their node.
     #[must_use]
     pub fn sleeping(&self) -> &crate::Sleeping {
         &self.inner.sleeping
     }
 
-    /// XEP-0357 push services.
+    /// Returns the store for push registrations (XEP-0357).
     #[must_use]
     pub fn push_services(&self) -> &PushServices {
         &self.inner.push_services
     }
 
-    /// XEP-0377 reports of spam and abuse.
+    /// Returns the store for spam and abuse reports (XEP-0377).
     #[must_use]
     pub fn reports(&self) -> &Reports {
         &self.inner.reports
     }
 
-    /// Held messages of strangers.
+    /// Returns the store for held messages from strangers.
     #[must_use]
     pub fn held(&self) -> &HeldMessages {
         &self.inner.held
     }
 
-    /// Policies for the messages of strangers.
+    /// Returns the store for policies on messages from strangers.
     #[must_use]
     pub fn stranger_policies(&self) -> &StrangerPolicies {
         &self.inner.stranger_policies
     }
 
-    /// System properties.
+    /// Returns the store for properties and their change history.
     #[must_use]
     pub fn properties(&self) -> &Properties {
         &self.inner.properties
     }
 
-    /// XEP-0045 chat rooms.
+    /// Returns the store for MUC rooms (XEP-0045).
     #[must_use]
     pub fn rooms(&self) -> &Rooms {
         &self.inner.rooms
     }
 
-    /// Nodes of accounts and services (XEP-0060).
+    /// Returns the store for PubSub and PEP nodes (XEP-0060).
     #[must_use]
     pub fn pubsub(&self) -> &Pubsub {
         &self.inner.pubsub
     }
 
-    /// Random secrets of this deployment.
+    /// Returns the store for deployment-wide random secrets.
     #[must_use]
     pub fn secrets(&self) -> &Secrets {
         &self.inner.secrets
     }
 
-    /// Resource usage and traffic of the nodes over time.
+    /// Returns the store for per-node resource usage and traffic history.
     #[must_use]
     pub fn node_history(&self) -> &NodeHistory {
         &self.inner.node_history
     }
 
-    /// Use of the hosts on each day.
+    /// Returns the store for daily per-host usage statistics.
     #[must_use]
     pub fn statistics(&self) -> &Statistics {
         &self.inner.statistics
     }
 
-    /// Diagnostics of the database.
+    /// Returns the handle for database diagnostics.
     #[must_use]
     pub fn diagnostics(&self) -> &Diagnostics {
         &self.inner.diagnostics
     }
 
-    /// Registry of servers, and the cluster's lease.
+    /// Returns the store for the node registry and cluster lease.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
         &self.inner.cluster

@@ -1,37 +1,37 @@
-//! Policies of hosts and accounts for the messages of strangers.
+//! Per-host and per-account policies for messages from strangers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Db, Sql, args};
 use crate::{AccountId, Changed, HostId, StorageError};
 
-/// Treatment of messages whose sender is no contact of their recipient.
+/// Policy for messages whose sender is not one of the recipient's contacts.
 ///
 /// Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StrangerPolicy {
-    /// All are delivered.
+    /// Deliver all messages.
     #[default]
     Deliver,
-    /// Those from other servers are held.
+    /// Hold messages from remote servers.
     HoldRemote,
-    /// All are held.
+    /// Hold all messages.
     Hold,
-    /// Those from other servers are refused.
+    /// Reject messages from remote servers.
     RefuseRemote,
-    /// All are refused.
+    /// Reject all messages.
     Refuse,
 }
 
-/// The policies of all hosts and accounts. That of a host is read with the [host](crate::Host::strangers).
+/// Store for stranger policies. A host's policy is loaded as part of the [host](crate::Host::strangers).
 #[derive(Clone)]
 pub struct StrangerPolicies {
     db: Db,
 }
 
 impl StrangerPolicy {
-    /// All policies, the mildest first.
+    /// All policies, from most to least permissive.
     pub const ALL: [Self; 5] = [
         Self::Deliver,
         Self::HoldRemote,
@@ -40,7 +40,7 @@ impl StrangerPolicy {
         Self::Refuse,
     ];
 
-    /// Name in the database, in forms and on the command line.
+    /// Returns the name used in the database, in forms and on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -52,13 +52,14 @@ impl StrangerPolicy {
         }
     }
 
-    /// The policy with this name.
+    /// Parses a policy name. Returns `None` if it is unknown.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|policy| policy.as_str() == name)
     }
 
-    /// Reads a stored name. A later version may know more of them; holding loses nothing and lets nothing through.
+    /// Parses a stored policy name. Unknown names from a newer release fall back to `Hold`, which neither loses
+    /// messages nor lets them through.
     pub(crate) fn stored(name: &str) -> Self {
         Self::parse(name).unwrap_or(Self::Hold)
     }
@@ -69,7 +70,7 @@ impl StrangerPolicies {
         Self { db }
     }
 
-    /// Reads the account's own policy; `None` if it has that of its host.
+    /// Returns the account's policy, or `None` if it inherits the host's.
     #[crate::boxed]
     pub async fn of_account(&self, account: AccountId) -> Result<Option<StrangerPolicy>, StorageError> {
         const READ: &str = "SELECT policy FROM account_stranger_policies WHERE account_id = ?";
@@ -77,7 +78,7 @@ impl StrangerPolicies {
         row.map(|row| Ok(StrangerPolicy::stored(&row.text(0)?))).transpose()
     }
 
-    /// Sets the account's own policy; `None`: it has that of its host.
+    /// Sets the account's policy. With `None`, the account inherits the host's.
     #[crate::boxed]
     pub async fn set_for_account(
         &self,
@@ -106,7 +107,7 @@ impl StrangerPolicies {
         Ok(())
     }
 
-    /// Sets the policy of a host, and notifies all nodes in the same way as of a changed property.
+    /// Sets a host's policy and notifies all nodes, using the same mechanism as property changes.
     #[crate::boxed]
     pub async fn set_for_host(&self, host: HostId, policy: StrangerPolicy) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(

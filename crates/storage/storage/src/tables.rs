@@ -1,26 +1,25 @@
-//! List of all tables. Backups and the console's database page use it. A test fails if a migration adds a table that is
-//! missing here.
+//! Catalog of all tables, used by backups and by the admin console's database page. A test ensures that every table
+//! created by a migration is listed here.
 
-/// A table.
+/// A catalog entry.
 pub(crate) struct Table {
-    /// Name.
     pub(crate) name: &'static str,
-    /// Whether backups contain it.
+    /// Determines whether backups include the table.
     pub(crate) content: Content,
-    /// Statement that counts the rows up to [`crate::COUNTED_ROWS_MAX`] + 1, to detect that there are more.
+    /// Query that counts rows, stopping at [`crate::COUNTED_ROWS_MAX`] + 1 so that callers can detect a larger table.
     pub(crate) count: &'static str,
 }
 
-/// Kind of the data in a table.
+/// Classifies a table's contents for backup purposes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Part of every backup.
+    /// Included in every backup.
     Lasting,
-    /// Uploaded files, which a backup can leave out.
+    /// Uploaded files, which a backup may omit.
     Files,
-    /// State of running servers, traces of messages, logins that end soon, and the list of backups. No backup contains them.
+    /// Runtime node state, delivery traces, short-lived logins and the backup catalog. Never backed up.
     Volatile,
-    /// Index of other tables. No backup contains it: the servers make it again.
+    /// An index derived from other tables. Rebuilt rather than backed up.
     Index,
 }
 
@@ -34,7 +33,7 @@ macro_rules! tables {
     };
 }
 
-/// All tables. A table stands after those that its rows refer to, because a restore fills them in this order.
+/// All tables in restore order: each is listed after the tables that it references.
 pub(crate) const TABLES: &[Table] = tables![
     "hosts": Lasting,
     "accounts": Lasting,
@@ -174,10 +173,10 @@ mod tests {
         for (position, table) in TABLES.iter().enumerate() {
             for row in db.rows(REFERENCES, args![table.name]).await.unwrap() {
                 let target = row.text(0).unwrap();
-                // Rows may refer to others of their own table.
+                // A table may reference itself.
                 let earlier = TABLES[..=position].iter().find(|earlier| earlier.name == target);
-                let earlier = earlier.unwrap_or_else(|| panic!("{} stands before {target}", table.name));
-                // A row without the one that it refers to could not be restored.
+                let earlier = earlier.unwrap_or_else(|| panic!("{} is listed before {target}, which it references", table.name));
+                // A row cannot be restored unless the row it references is also in the backup.
                 assert!(
                     earlier.content == Content::Lasting || table.content != Content::Lasting,
                     "{} is in every backup, but {target} is not",

@@ -1,4 +1,4 @@
-//! Translatable messages in text columns.
+//! Stores translatable messages in text columns.
 
 use i18n::{Text, TextTree};
 

@@ -1,8 +1,7 @@
-//! XEP-0484: tokens with which clients log in again without their password.
+//! FAST tokens (XEP-0484), which let clients log in again without a password.
 //!
-//! A client has at most two tokens: the last one that it has used, and a newer one that it has not used yet. The
-//! hashed-token mechanisms need the token on the server, like any shared key. The crate `auth` stores only a seed for
-//! it.
+//! A client has at most two tokens: the one it last used, and a newer, unused one. Hashed-token mechanisms require the
+//! server to know the token, as with any shared key, so the `auth` crate stores only a seed from which it is derived.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,20 +14,20 @@ use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, ServerClock, StorageError};
 
-/// The id of a token.
+/// A token's database ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenId(i64);
 
 /// A token to be stored.
 #[derive(Clone)]
 pub struct NewToken {
-    /// The token's mechanism, for example `HT-SHA-256-EXPR`.
+    /// The token's SASL mechanism, for example `HT-SHA-256-EXPR`.
     pub mechanism: String,
     /// The seed from which the token is derived.
     pub secret: Vec<u8>,
     /// Expiry time.
     pub expires_at: Timestamp,
-    /// Version of the account's credentials at the login that requested the token.
+    /// The account's credentials version as of the login that requested the token.
     pub credentials_version: i64,
     /// [`Login::revocations_version`](crate::Login::revocations_version) at that login.
     pub revocations_version: i64,
@@ -37,9 +36,9 @@ pub struct NewToken {
 /// A stored token.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Token {
-    /// The id.
+    /// Database ID. Newer tokens have higher IDs.
     pub id: TokenId,
-    /// The token's mechanism.
+    /// The token's SASL mechanism.
     pub mechanism: String,
     /// The seed from which the token is derived.
     pub secret: Vec<u8>,
@@ -52,7 +51,7 @@ pub struct Token {
 }
 
 impl fmt::Debug for Token {
-    /// Leaves out the secret: it must not reach a log.
+    /// Omits the secret, to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Token")
             .field("id", &self.id)
@@ -69,7 +68,7 @@ impl fmt::Debug for NewToken {
     }
 }
 
-/// The tokens of all clients.
+/// Store for clients' login tokens.
 #[derive(Clone)]
 pub struct Tokens {
     db: Db,
@@ -78,20 +77,22 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Maximum number of tokens per account. Above it, the oldest ones are deleted.
+    /// Maximum number of tokens per account. Beyond this, the oldest are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>, logins: LoginCache) -> Self {
         Self { db, clock, logins }
     }
 
-    /// Stores a new token for a client. Deletes the client's other tokens, except `used`, with which it has just logged
-    /// in. If the new token never reaches the client, it can still use the old one. Returns `false` and stores nothing
-    /// if the password was changed or the client was logged out since the login.
+    /// Stores a new token for a client and deletes its others. The token it just logged in with (`used`) is kept in
+    /// case the new one never reaches the client.
+    ///
+    /// Returns `false` without storing anything if the password has changed or the client has been logged out since the
+    /// login.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the client's id is too long. [`StorageError::Conflict`] if the account has been
-    /// deleted.
+    /// Returns [`StorageError::TooLarge`] if the client ID is too long, or [`StorageError::Conflict`] if the account
+    /// has been deleted.
     #[crate::boxed]
     pub async fn issue(
         &self,
@@ -103,15 +104,17 @@ impl Tokens {
         const ADD: &str = "INSERT INTO tokens (account_id, client, mechanism, secret, expires_at, counter, created_at) \
                            SELECT a.id, ?, ?, ?, ?, 0, ? FROM accounts a WHERE a.id = ? AND NOT EXISTS (SELECT 1 FROM \
                            device_revocations r WHERE r.account_id = a.id AND r.client = ? AND r.version > ?)";
-        let client = key(StaticText("the client's id, in bytes,"), client, MAX_PART_BYTES)?;
+        let client = key(StaticText("the client ID, in bytes,"), client, MAX_PART_BYTES)?;
         let secret = token.secret.as_slice();
         let now = self.clock.now();
+
         let mut tx = self.db.begin().await?;
         let version = tx.lock_credentials(account).await?;
         let version = version.ok_or_else(|| StorageError::gone("the account has been deleted"))?;
         if version != token.credentials_version {
             return Ok(false);
         }
+
         tx.execute(DELETE_OTHERS, args![account, client, used.map_or(0, |used| used.0)])
             .await?;
         let values = args![
@@ -127,6 +130,7 @@ impl Tokens {
         if tx.execute(ADD, values).await? == 0 {
             return Ok(false);
         }
+
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
             tx.execute(
@@ -140,7 +144,7 @@ impl Tokens {
         Ok(true)
     }
 
-    /// Remembers the present tokens of a client, because its next login may come during an outage.
+    /// Caches a client's current tokens, in case its next login happens during a database outage.
     async fn remember(&self, account: AccountId, client: &str) {
         let generation = self.logins.generation();
         if self.logins.is_for_outages() {
@@ -149,7 +153,7 @@ impl Tokens {
         }
     }
 
-    /// Reads the client's valid tokens, the newest first.
+    /// Returns the client's unexpired tokens, newest first.
     #[crate::boxed]
     pub async fn find(&self, account: AccountId, client: &str) -> Result<Vec<Token>, StorageError> {
         const FIND: &str = "SELECT id, mechanism, secret, expires_at, counter, created_at FROM tokens \
@@ -158,7 +162,7 @@ impl Tokens {
         rows.iter().filter_map(|row| Token::read(row, 0).transpose()).collect()
     }
 
-    /// Deletes all other tokens of a client, after it has logged in with `used`.
+    /// Deletes a client's other tokens after it has logged in with `used`.
     #[crate::boxed]
     pub async fn confirm(&self, account: AccountId, client: &str, used: TokenId) -> Result<(), StorageError> {
         self.db.execute(DELETE_OTHERS, args![account, client, used.0]).await?;
@@ -166,8 +170,8 @@ impl Tokens {
         Ok(())
     }
 
-    /// XEP-0484 §3.4: stores a counter if it is greater than all earlier ones; otherwise returns `false`. If two nodes
-    /// get the same counter at the same time, only one call returns `true`.
+    /// Advances a token's replay counter (XEP-0484 §3.4). Returns `false` unless `counter` exceeds all previous values.
+    /// If two nodes race with the same value, only one succeeds.
     #[crate::boxed]
     pub async fn advance(&self, account: AccountId, token: TokenId, counter: i64) -> Result<bool, StorageError> {
         const ADVANCE: &str = "UPDATE tokens SET counter = ? WHERE id = ? AND account_id = ? AND counter < ?";
@@ -178,7 +182,7 @@ impl Tokens {
             > 0)
     }
 
-    /// Revokes the tokens of one client.
+    /// Revokes all of a client's tokens.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, client: &str) -> Result<(), StorageError> {
         const REVOKE: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
@@ -189,7 +193,7 @@ impl Tokens {
             .map(|_| ())
     }
 
-    /// Deletes expired tokens and returns their number.
+    /// Deletes expired tokens and returns the number deleted.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         self.db

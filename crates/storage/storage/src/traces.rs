@@ -1,4 +1,4 @@
-//! Traces of messages: blocks of steps that the router encodes, and notes about the gaps between them.
+//! Delivery trace storage: blocks of steps encoded by the router, and notes that explain gaps in coverage.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use siphasher::sip::SipHasher13;
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::{Cutoff, LogId, ServerClock, StorageError};
 
-/// Bytes that a block counts for besides its steps: its row, and the entries in the indexes.
+/// Per-block quota overhead for the row and its index entries.
 const ROW_BYTES: usize = 96;
-/// Number of blocks that one statement reads or deletes.
+/// Number of blocks read or deleted per statement.
 const PAGE_BLOCKS: i64 = 100;
 
 const ADD_NOTE: Sql = Sql::differing(
@@ -20,25 +20,25 @@ const ADD_NOTE: Sql = Sql::differing(
      ON DUPLICATE KEY UPDATE last_at = VALUES(last_at)",
 );
 
-/// Steps of messages that one server has written together.
+/// A batch of trace steps written by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceBlock {
-    /// A new ID of the message log. No step is later than its time.
+    /// A newly generated log ID, whose time is no earlier than any of the steps.
     pub id: LogId,
-    /// Number of the quota that the block counts for.
+    /// The quota partition that the block counts against.
     pub part: i64,
-    /// Number of the group of conversations that the steps belong to.
+    /// The bucket of conversations that the steps belong to.
     pub bucket: i64,
     /// The encoded steps.
     pub steps: Vec<u8>,
 }
 
-/// A fact about a period of the traces. There is one note for each kind and subject.
+/// An annotation on a period of trace history. There is at most one per kind and subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceNote {
-    /// Kind of the fact.
+    /// The condition being recorded.
     pub kind: TraceNoteKind,
-    /// Its meaning depends on the kind.
+    /// An identifier whose meaning depends on `kind`.
     pub subject: i64,
     /// Start of the period.
     pub first_at: Timestamp,
@@ -46,31 +46,31 @@ pub struct TraceNote {
     pub last_at: Timestamp,
 }
 
-/// Kind of a [`TraceNote`]. The numbers are stored.
+/// Kind of a [`TraceNote`]. The discriminants are stored in the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceNoteKind {
-    /// A server has recorded steps. The subject names this run of the server.
+    /// A node was recording steps. The subject identifies that run of the node.
     Run = 1,
-    /// The run that the subject names has written all its steps, and has ended.
+    /// The run identified by the subject ended after writing all of its steps.
     RunEnded = 2,
-    /// A server had no memory for some steps.
+    /// A node dropped steps for lack of memory.
     Overflow = 3,
-    /// A sender has used up its share.
+    /// A sender exhausted its quota.
     ShareUsed = 4,
-    /// Blocks of the part that the subject names were deleted for lack of space.
+    /// Blocks were evicted to free space. The subject is the quota partition.
     Evicted = 5,
-    /// An account was deleted, and its steps are still to be removed. The subject is the [hash](trace_hash) of its JID.
+    /// An account was deleted, and its steps are pending removal. The subject is the [hash](trace_hash) of its JID.
     Erased = 6,
 }
 
-/// The traces of all servers that share the database.
+/// Stores the delivery traces of all nodes that share the database.
 #[derive(Clone)]
 pub struct Traces {
     db: Db,
     clock: Arc<ServerClock>,
 }
 
-/// The number that stands for a bare JID, or for the ID of a message, in traces. It is the same in all versions.
+/// Hashes a bare JID or message ID for use in traces. The hash is stable across releases.
 #[must_use]
 pub fn trace_hash(text: &str) -> i64 {
     SipHasher13::new().hash(text.as_bytes()).cast_signed()
@@ -81,7 +81,7 @@ impl Traces {
         Self { db, clock }
     }
 
-    /// Adds blocks and notes in one transaction. It may be repeated. A note that exists gets the new end.
+    /// Adds blocks and notes atomically and idempotently. For an existing note, only the end time is updated.
     #[crate::boxed]
     pub async fn add(&self, blocks: &[TraceBlock], notes: &[TraceNote]) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
@@ -101,7 +101,7 @@ impl Traces {
         tx.commit().await
     }
 
-    /// Reads the next blocks of a bucket, the oldest first. None are left if the list is empty.
+    /// Returns the next page of a bucket's blocks, oldest first. An empty page marks the end.
     #[crate::boxed]
     pub async fn blocks(&self, bucket: i64, after: LogId) -> Result<Vec<TraceBlock>, StorageError> {
         const BLOCKS: &str = "SELECT id, part, steps FROM trace_blocks WHERE bucket = ? AND id > ? ORDER BY id LIMIT ?";
@@ -125,7 +125,7 @@ impl Traces {
         self.db.execute(REPLACE, values).await.map(|_| ())
     }
 
-    /// Reads the notes of a kind that end at `since` or later, in the order of their starts.
+    /// Returns the notes of one kind that end at or after `since`, ordered by start time.
     #[crate::boxed]
     pub async fn notes(&self, kind: TraceNoteKind, since: Timestamp) -> Result<Vec<TraceNote>, StorageError> {
         const NOTES: &str = "SELECT subject, first_at, last_at FROM trace_notes WHERE kind = ? AND last_at >= ? \
@@ -142,15 +142,15 @@ impl Traces {
         rows.iter().map(note).collect()
     }
 
-    /// Deletes the notes of a kind that end before this time.
+    /// Deletes the notes of one kind that end before the cutoff.
     #[crate::boxed]
     pub async fn delete_notes(&self, kind: TraceNoteKind, before: Cutoff) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM trace_notes WHERE kind = ? AND last_at < ?";
         self.db.execute(DELETE, args![kind as i64, before]).await.map(|_| ())
     }
 
-    /// Deletes the blocks of a part from before this time. Then deletes the oldest ones until the rest has at most
-    /// `bytes_max`, and notes that as [`TraceNoteKind::Evicted`].
+    /// Deletes a partition's blocks that predate the cutoff, then evicts the oldest until at most `bytes_max` remain.
+    /// Evictions are recorded as [`TraceNoteKind::Evicted`].
     #[crate::boxed]
     pub async fn trim(&self, part: i64, before: Cutoff, bytes_max: i64) -> Result<(), StorageError> {
         const USED: Sql = Sql::differing(
@@ -171,6 +171,7 @@ impl Traces {
                 (last, used) = (Some(id), used - row.int(1)?);
             }
             let Some(last) = last else { return Ok(()) };
+
             let mut tx = self.db.begin().await?;
             tx.execute(DELETE, args![part, last]).await?;
             if self.clock.time_of(last) >= before.time() {
@@ -183,7 +184,7 @@ impl Traces {
 }
 
 impl TraceNote {
-    /// A note about all time up to `last_at`.
+    /// Creates a note that covers all time up to `last_at`.
     fn until(kind: TraceNoteKind, subject: i64, last_at: Timestamp) -> Self {
         Self {
             kind,
@@ -195,7 +196,8 @@ impl TraceNote {
 }
 
 impl Transaction {
-    /// Notes that the steps of a deleted account must be removed. A block has those of many, so that is done later.
+    /// Schedules removal of a deleted account's steps. Removal is deferred because each block holds steps for many
+    /// accounts.
     pub(crate) async fn erase_traces(&mut self, jid: &str, now: Timestamp) -> Result<(), StorageError> {
         let note = TraceNote::until(TraceNoteKind::Erased, trace_hash(jid), now);
         self.add_trace_note(&note).await
@@ -207,6 +209,7 @@ impl Transaction {
     }
 }
 
+/// Returns the bytes that a block counts against its quota.
 fn cost(block: &TraceBlock) -> i64 {
     i64::try_from(block.steps.len() + ROW_BYTES).unwrap_or(i64::MAX)
 }

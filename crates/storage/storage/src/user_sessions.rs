@@ -1,4 +1,4 @@
-//! Logins at the page for users. They work on any node. The database has only the hash of the browser's token.
+//! Account portal sessions, which are valid on any node. Only a hash of the browser's token is stored.
 
 use jiff::Timestamp;
 
@@ -6,25 +6,26 @@ use crate::accounts::{COLUMNS, select};
 use crate::db::args;
 use crate::{Account, AccountId, Accounts, StorageError};
 
-/// Maximum number of logins of an account. Above it, those that expire first are deleted.
+/// Maximum number of portal sessions per account. Beyond this, those closest to expiry are deleted.
 const MAX_PER_ACCOUNT: i64 = 16;
 
-/// A login at the page for users.
+/// An account portal session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserSession {
-    /// The account.
+    /// The logged-in account.
     pub account: Account,
-    /// Domain of its host.
+    /// Domain of the account's host.
     pub domain: String,
-    /// The provider at which the user has signed on; `None` after a login with a password, and
-    /// [`DevicePassword::OWN_SOURCE`](crate::DevicePassword::OWN_SOURCE) after a hand-over from another page.
+    /// The SSO provider used to log in. `None` for a password login, and
+    /// [`DevicePassword::OWN_SOURCE`](crate::DevicePassword::OWN_SOURCE) for a session handed over from another page.
     pub source: Option<String>,
-    /// End of the login.
+    /// When the session expires.
     pub expires_at: Timestamp,
 }
 
 impl Accounts {
-    /// Adds a login that was made with this version of the account's credentials. Returns `false` if they have changed.
+    /// Stores a session that was authenticated under `credentials_version`. Returns `false` if the credentials have
+    /// since changed.
     #[crate::boxed]
     pub async fn add_user_session(
         &self,
@@ -48,7 +49,7 @@ impl Accounts {
         tx.commit().await.map(|()| true)
     }
 
-    /// Finds a login that has not expired. Its account is not locked, and its host is enabled.
+    /// Looks up a session. Returns `None` if it has expired, its account is locked or its host is disabled.
     #[crate::boxed]
     pub async fn user_session(&self, token_hash: &[u8]) -> Result<Option<UserSession>, StorageError> {
         const FIND: &str = select!(
@@ -65,7 +66,8 @@ impl Accounts {
             row.maybe_text(COLUMNS + 1)?,
             row.time(COLUMNS + 2)?,
         );
-        let domain = row.maybe_text(COLUMNS)?.filter(|_| !account.is_locked(now));
+        let domain = row.maybe_text(COLUMNS)?;
+        if account.is_locked(now) { return Ok(None); }
         Ok(domain.map(|domain| UserSession {
             account,
             domain,
@@ -74,13 +76,13 @@ impl Accounts {
         }))
     }
 
-    /// Ends a login. Returns whether it existed: of several calls at once, only one gets `true`.
+    /// Deletes a session and returns whether it existed. If several calls race, only one returns `true`.
     #[crate::boxed]
     pub async fn remove_user_session(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
         Ok(self.db.execute(REMOVE, args![token_hash]).await? > 0)
     }
 
-    /// Deletes expired logins, and returns their number.
+    /// Deletes expired sessions and returns the number deleted.
     #[crate::boxed]
     pub async fn delete_expired_user_sessions(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM user_sessions WHERE expires_at <= ?";

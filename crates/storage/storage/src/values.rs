@@ -1,16 +1,16 @@
-//! Named values that programs keep here through the REST paths of Openfire. The server does not use them.
+//! Key-value pairs that API clients store through the Openfire-compatible REST API. The server does not interpret them.
 
 use i18n::StaticText;
 
 use crate::db::{MAX_PART_BYTES, Sql, args, key};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
-/// Maximum number of values of one owner.
+/// Maximum number of values per owner.
 const VALUES_MAX: usize = 1_000;
 /// Maximum size of a value in bytes.
 const VALUE_BYTES_MAX: usize = 16 * 1024;
 
-/// The owner of values.
+/// The account or host that a set of values belongs to.
 #[derive(Debug, Clone, Copy)]
 pub enum ValueOwner {
     /// An account.
@@ -19,7 +19,7 @@ pub enum ValueOwner {
     Host(HostId),
 }
 
-/// Statements that list, set and delete the values in a table.
+/// Builds the list, upsert and delete statements for a table.
 macro_rules! statements {
     ($table:literal, $owner:literal) => {
         [
@@ -64,7 +64,7 @@ impl ValueOwner {
 }
 
 impl Hosts {
-    /// Reads the names and values of an owner, sorted.
+    /// Returns an owner's `(name, value)` pairs, ordered by name.
     #[crate::boxed]
     pub async fn values(&self, owner: ValueOwner) -> Result<Vec<(String, String)>, StorageError> {
         let (owner, [list, ..]) = owner.statements();
@@ -72,7 +72,7 @@ impl Hosts {
         rows.iter().map(|row| Ok((row.text(0)?, row.text(1)?))).collect()
     }
 
-    /// Reads the values of all accounts of a host: localpart, name and value, sorted.
+    /// Returns `[localpart, name, value]` entries for all accounts on a host, ordered by localpart and name.
     #[crate::boxed]
     pub async fn values_of_accounts(&self, host: HostId) -> Result<Vec<[String; 3]>, StorageError> {
         const ALL: &str = "SELECT a.localpart, v.name, v.value FROM account_values v \
@@ -83,10 +83,10 @@ impl Hosts {
             .collect()
     }
 
-    /// Sets values in one transaction. `None` deletes one.
+    /// Applies `changes` atomically. A value of `None` deletes the entry.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if a name or a value is too long, or the owner would have too many.
+    /// Returns [`StorageError::TooLarge`] if a name or value is too long, or the owner would have too many values.
     #[crate::boxed]
     pub async fn set_values(&self, owner: ValueOwner, changes: &[(&str, Option<&str>)]) -> Result<(), StorageError> {
         let (owner, [list, set, delete]) = owner.statements();

@@ -1,56 +1,56 @@
-//! Names of accounts and names in vCards, by which users find each other (XEP-0055).
+//! User search (XEP-0055) over localparts and vCard names.
 
 use std::collections::HashMap;
 
 use crate::db::{Row, Sql, Transaction, Value, args, many};
 use crate::{Account, AccountId, HostId, StorageError, Vcards};
 
-/// First name, last name, nickname and email address of a person. Unknown ones are empty.
+/// A user's first name, last name, nickname and email address. Missing fields are empty.
 pub type PersonNames = [String; 4];
 
-/// A search for people. A name matches a text if it contains it, in any case. `*` and spaces stand for any text.
+/// A user search. Terms match as case-insensitive substrings, with `*` and spaces acting as wildcards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersonQuery {
-    /// Texts that must all match. Those for the first and the last name are both compared with the full name. The
-    /// localpart takes the place of a full name or a nickname that is missing.
+    /// Terms that must all match. The first and last name are both matched against the full name. The localpart stands
+    /// in for a missing full name or nickname.
     pub names: PersonNames,
-    /// Texts of which one must match, if there are any: for the localpart, for the full name or the nickname, and for
-    /// the email address.
+    /// Terms for the localpart, the full name or nickname, and the email address. If any are set, at least one must
+    /// match.
     pub any_of: [Option<String>; 3],
-    /// Accounts without a vCard that can be found.
+    /// Whether to include accounts that have no vCard.
     pub without_vcard: WithoutVcard,
 }
 
-/// Accounts without a vCard that a search can find. Locked ones are never among them.
+/// Selects which accounts without a vCard a search can return. Locked ones are always excluded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum WithoutVcard {
-    /// None.
+    /// Exclude them all.
     #[default]
     Hidden,
-    /// The one with this localpart.
+    /// Include only the one with this localpart.
     Named(String),
-    /// All.
+    /// Include them all.
     Shown,
 }
 
-/// An account that a search has found.
+/// A user search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundPerson {
-    /// The account.
+    /// The matching account.
     pub account: AccountId,
-    /// Its localpart.
+    /// The account's localpart.
     pub localpart: String,
-    /// The names in its vCard.
+    /// The names from the account's vCard.
     pub names: PersonNames,
 }
 
-/// Stored length of one name, in bytes. The rest is cut off.
+/// Maximum stored length of a name, in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Number of accounts in one query for names: a page of a list.
+/// Number of accounts per lookup query, matching one page of an account list.
 const ACCOUNTS_AT_ONCE: usize = 50;
 
-/// Builds the statement that adds or replaces names. `$conflict` is the database's way to replace a row.
+/// Builds the upsert for `vcard_names`. `$conflict` is the database-specific conflict clause.
 macro_rules! upsert {
     ($conflict:literal) => {
         concat!(
@@ -61,7 +61,7 @@ macro_rules! upsert {
     };
 }
 
-/// Builds the query for vCards with pictures, from the database's functions for the size and for the position of a text.
+/// Builds the query for vCards with avatars from database-specific length and substring position expressions.
 macro_rules! with_pictures {
     ($size:literal, $position:literal) => {
         concat!(
@@ -81,7 +81,7 @@ macro_rules! with_pictures {
 /// A pattern that matches nothing: neither XML nor a JID can contain this character.
 const NO_MATCH: &str = "\u{1}";
 
-/// Builds the query. `$full_name` is the database's way to join the first and the last name.
+/// Builds the search query. `$full_name` is the database-specific concatenation of first and last name.
 macro_rules! search {
     ($full_name:literal) => {
         concat!(
@@ -104,7 +104,7 @@ macro_rules! search {
 }
 
 impl Vcards {
-    /// Stores the names in an account's vCard. The vCard is stored already.
+    /// Indexes the names from an account's vCard, which must already be stored.
     #[crate::boxed]
     pub async fn set_names(&self, account: AccountId, names: &PersonNames) -> Result<(), StorageError> {
         let folded = fold(names);
@@ -112,7 +112,7 @@ impl Vcards {
         self.db.execute(SET, &values).await.map(|_| ())
     }
 
-    /// Reads the names in the vCards of these accounts. Accounts without a vCard are left out.
+    /// Returns the vCard names for `accounts`, omitting those without a vCard.
     #[crate::boxed]
     pub async fn names_of(&self, accounts: &[Account]) -> Result<HashMap<AccountId, PersonNames>, StorageError> {
         const NAMES: &str = concat!(
@@ -132,7 +132,7 @@ impl Vcards {
         rows.iter().map(read).collect()
     }
 
-    /// Finds those of these accounts whose vCards seem to contain a picture, with the sizes of the vCards in bytes.
+    /// Returns the accounts whose vCard appears to contain an avatar, mapped to the vCard's size in bytes.
     #[crate::boxed]
     pub async fn with_pictures(&self, accounts: &[Account]) -> Result<HashMap<AccountId, u64>, StorageError> {
         const SIZES: Sql = Sql::of_each(
@@ -149,11 +149,11 @@ impl Vcards {
             .collect()
     }
 
-    /// Runs a query whose parameters are [`ACCOUNTS_AT_ONCE`] accounts, as often as these need.
+    /// Runs a query once per chunk of [`ACCOUNTS_AT_ONCE`] accounts and concatenates the results.
     async fn rows_of(&self, sql: impl Into<Sql>, accounts: &[Account]) -> Result<Vec<Row>, StorageError> {
         let (sql, mut rows) = (sql.into(), Vec::new());
         for some in accounts.chunks(ACCOUNTS_AT_ONCE) {
-            // A short chunk repeats its last account, so that one prepared statement is enough.
+            // Pad a short chunk with its last account so that one prepared statement suffices.
             let account = |index: usize| Value::from(some[index.min(some.len() - 1)].id);
             let values: Vec<Value<'_>> = (0..ACCOUNTS_AT_ONCE).map(account).collect();
             rows.extend(self.db.rows(sql, &values).await?);
@@ -161,8 +161,7 @@ impl Vcards {
         Ok(rows)
     }
 
-    /// Finds accounts of a host. Returns at most `limit` accounts, in the order of their ids, that come after the account
-    /// `after`.
+    /// Searches a host's accounts. Returns up to `limit` matches in ID order, starting after `after`.
     #[crate::boxed]
     pub async fn search(
         &self,
@@ -187,6 +186,7 @@ impl Vcards {
             None if has_any => NO_MATCH.to_owned(),
             None => pattern(""),
         });
+
         let values = args![
             host.get(),
             after.map_or(0, AccountId::get),
@@ -207,7 +207,7 @@ impl Vcards {
 }
 
 impl Transaction {
-    /// Stores the names in the vCard of a new account.
+    /// Indexes the names from a new account's vCard.
     pub(crate) async fn add_names(&mut self, account: AccountId, names: &PersonNames) -> Result<(), StorageError> {
         let folded = fold(names);
         let values = values(account, names, &folded);
@@ -230,7 +230,7 @@ const SET: Sql = Sql::differing(
     ),
 );
 
-/// Parameters of [`SET`].
+/// Returns the bind parameters for [`SET`].
 fn values<'a>(account: AccountId, names: &'a PersonNames, folded: &'a PersonNames) -> [Value<'a>; 9] {
     let [first, last, nickname, email] = names.each_ref().map(|name| Value::from(cut(name)));
     let [first_folded, last_folded, nickname_folded, email_folded] =
@@ -252,13 +252,13 @@ fn fold(names: &PersonNames) -> PersonNames {
     names.each_ref().map(|name| name.to_lowercase())
 }
 
-/// The pattern for `LIKE` that finds the words of a text, in their order.
+/// Builds a `LIKE` pattern that matches the words of `text` in order.
 fn pattern(text: &str) -> String {
     let words = cut(text).split(['*', ' ']).filter(|word| !word.is_empty());
     words.fold("%".to_owned(), |pattern, word| pattern + &literal(word) + "%")
 }
 
-/// The pattern for `LIKE` that matches only this text, in lower case.
+/// Lowercases `text` and escapes its `LIKE` wildcards.
 fn literal(text: &str) -> String {
     let text = text.to_lowercase();
     text.replace('!', "!!").replace('%', "!%").replace('_', "!_")

@@ -5,14 +5,14 @@ use i18n::StaticText;
 use crate::db::{Db, Sql, args};
 use crate::{AccountId, Changed, StorageError};
 
-/// Stores the vCard of an account. Parameters: account, XML.
+/// Inserts or replaces an account's vCard. Parameters: account, XML.
 const SET: Sql = Sql::differing(
     "INSERT INTO vcards (account_id, xml) VALUES (?, ?) \
      ON CONFLICT (account_id) DO UPDATE SET xml = excluded.xml, edited = 1",
     "INSERT INTO vcards (account_id, xml) VALUES (?, ?) ON DUPLICATE KEY UPDATE xml = VALUES(xml), edited = 1",
 );
 
-/// The vCards of all accounts.
+/// Store for accounts' vCards.
 #[derive(Clone)]
 pub struct Vcards {
     pub(crate) db: Db,
@@ -33,10 +33,10 @@ impl Vcards {
         row.map(|row| row.bytes(0)).transpose()
     }
 
-    /// Stores the account's vCard. It can have at most `max_bytes`.
+    /// Stores the account's vCard, replacing any existing one.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the vCard is larger than `max_bytes`.
+    /// Returns [`StorageError::TooLarge`] if the vCard is larger than `max_bytes`.
     #[crate::boxed]
     pub async fn set(&self, account: AccountId, xml: &[u8], max_bytes: usize) -> Result<(), StorageError> {
         if xml.len() > max_bytes {
@@ -51,7 +51,7 @@ impl Vcards {
             .map(|_| ())
     }
 
-    /// Notes that the vCard has the profile from the account's source: see [`crate::SourceAccount::has_profile`].
+    /// Marks the vCard as populated by the account's authentication backend; see [`crate::SourceAccount::has_profile`].
     #[crate::boxed]
     pub async fn mark_unedited(&self, account: AccountId) -> Result<(), StorageError> {
         const MARK: &str = "UPDATE vcards SET edited = 0 WHERE account_id = ?";

@@ -1,7 +1,8 @@
-//! Removal of what blocked senders have left for accounts: undelivered and held messages, contact requests, and
-//! subscriptions to nodes. Messages that an account has received stay in its archive.
+//! Purges pending deliveries from blocked senders: undelivered and held messages, presence subscription requests and
+//! PubSub subscriptions. Messages that were already delivered stay in the archive.
 //!
-//! The caller decides about each sender. SQL cannot: a shared block list has only hashes of JIDs.
+//! Senders are tested with a caller-supplied predicate rather than in SQL, because shared blocklists contain only JID
+//! hashes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,36 +10,37 @@ use std::time::Duration;
 use crate::db::{Db, args};
 use crate::{AccountId, Log, LogId, StorageError};
 
-/// Number of accounts that are read in one step.
+/// Number of accounts processed per batch.
 const ACCOUNTS_STEP: i64 = 100;
-/// Number of rows that are read, or deleted, in one step.
+/// Number of rows read or deleted per batch.
 const ROWS_STEP: u16 = 500;
-/// Pause after a deletion, so that other writers do not wait long.
+/// Pause between deletion batches, to let other writers proceed.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Senders of the contact requests for a range of accounts. MySQL has no partial index, and reads their whole rosters.
+/// Selects the senders of pending subscription requests for a range of accounts. MySQL lacks partial indexes, so it
+/// scans those accounts' entire rosters.
 const REQUESTS: &str =
     "SELECT account_id, jid FROM roster_items WHERE account_id BETWEEN ? AND ? AND pending_in IS NOT NULL";
 
-/// Everything that waits for accounts.
+/// Handle for purging pending messages, requests and subscriptions.
 #[derive(Clone)]
 pub struct Waiting {
     db: Db,
     log: Log,
 }
 
-/// One removal, and the numbers of rows that it has removed so far.
+/// Callbacks and running totals for one purge.
 pub struct Removal<'a> {
-    /// Whether the rows of a sender are removed. It gets a bare or full JID.
+    /// Returns whether to purge a sender, given its bare or full JID.
     pub is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
-    /// Is called with the bare JID of each account that has lost contact requests.
+    /// Called with the bare JID of each account that had subscription requests removed.
     pub roster_changed: &'a (dyn Fn(&str) + Sync),
-    /// Undelivered messages.
+    /// Undelivered messages removed so far.
     pub messages: u64,
-    /// Held messages.
+    /// Held messages removed so far.
     pub held: u64,
-    /// Contact requests.
+    /// Presence subscription requests removed so far.
     pub requests: u64,
-    /// Subscriptions to nodes.
+    /// PubSub subscriptions removed so far.
     pub subscriptions: u64,
 }
 
@@ -47,15 +49,15 @@ impl Waiting {
         Self { db, log }
     }
 
-    /// Removes the messages and contact requests of blocked senders that wait for one account.
+    /// Removes one account's pending messages and subscription requests from blocked senders.
     #[crate::boxed]
     pub async fn remove_for(&self, account: AccountId, removal: &mut Removal<'_>) -> Result<(), StorageError> {
         self.log.flush().await?;
         self.remove_between(account.get(), account.get(), removal).await
     }
 
-    /// Removes the messages, contact requests and subscriptions of blocked senders, for all accounts. Works in small
-    /// steps, and may be cancelled.
+    /// Removes blocked senders' pending messages, subscription requests and PubSub subscriptions across all accounts.
+    /// Runs in small batches and is safe to cancel.
     #[crate::boxed]
     pub async fn remove_for_all(&self, removal: &mut Removal<'_>) -> Result<(), StorageError> {
         const STEP_END: &str =
@@ -72,7 +74,7 @@ impl Waiting {
         }
     }
 
-    /// Deletes messages from the log, also from the archive. Returns their number.
+    /// Deletes messages from the log, including the archive, and returns the number deleted.
     #[crate::boxed]
     pub async fn delete_messages(&self, ids: &[LogId]) -> Result<u64, StorageError> {
         self.log.flush().await?;
@@ -89,7 +91,7 @@ impl Waiting {
         Ok(deleted)
     }
 
-    /// Removes what waits for the accounts with these numbers, and those between.
+    /// Purges pending deliveries for account IDs in `first..=last`.
     async fn remove_between(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
         self.remove_messages(first, last, removal).await?;
         self.remove_held(first, last, removal).await?;
@@ -97,7 +99,7 @@ impl Waiting {
     }
 
     async fn remove_messages(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
-        // One account at a time: then every database has an index that leaves out the delivered messages.
+        // Query one account at a time, so that every database can use an index that skips delivered messages.
         const OWNERS: &str = "SELECT id FROM accounts WHERE id BETWEEN ? AND ? AND EXISTS (SELECT 1 FROM message_log \
                               WHERE owner_kind = 0 AND owner_id = accounts.id AND delivered = 0)";
         const PAGE: &str = "SELECT id, peer, peer_resource FROM message_log WHERE owner_kind = 0 AND owner_id = ? \
@@ -144,7 +146,8 @@ impl Waiting {
     }
 
     async fn remove_requests(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
-        // Clients see no requests in a roster, so its version stays. The row may stand for a removed contact, too.
+        // Requests are not part of the client-visible roster, so its version is unchanged. The row is kept because it
+        // may also serve as a removed contact's tombstone.
         const REMOVE: &str = "UPDATE roster_items SET pending_in = NULL, removed = 1 - listed \
                               WHERE account_id = ? AND jid = ? AND pending_in IS NOT NULL";
         const OWNER: &str =
@@ -163,8 +166,8 @@ impl Waiting {
         Ok(())
     }
 
-    /// Reads pairs of account and sender, and returns those whose sender is blocked. The quotas of the accounts limit
-    /// their number.
+    /// Runs a query for `(account, sender)` pairs and returns those with a blocked sender. Account quotas bound the
+    /// result size.
     async fn blocked_senders(
         &self,
         query: &'static str,
@@ -176,12 +179,12 @@ impl Waiting {
         let pairs = rows.iter().map(|row| Ok((row.int(0)?, row.text(1)?)));
         let mut pairs = pairs.collect::<Result<Vec<_>, StorageError>>()?;
         pairs.retain(|(_, sender)| (removal.is_blocked)(sender));
-        // Two removals at the same time lock their rows in the same order.
+        // Sort so that concurrent purges lock rows in the same order.
         pairs.sort_unstable();
         Ok(pairs)
     }
 
-    /// Runs a statement for each pair of account and sender, in one transaction. Returns the number of changed rows.
+    /// Runs a statement for each `(account, sender)` pair in one transaction and returns the number of affected rows.
     async fn change_each(&self, statement: &'static str, pairs: &[(i64, String)]) -> Result<u64, StorageError> {
         tokio::time::sleep(PAUSE).await;
         let (mut tx, mut changed) = (self.db.begin().await?, 0);
@@ -207,6 +210,7 @@ impl Waiting {
             if subscribers.is_empty() {
                 continue;
             }
+
             let (mut tx, mut deleted) = (self.db.begin().await?, 0);
             for subscriber in &subscribers {
                 deleted += tx.execute(DELETE, args![subscriber.as_str()]).await?;

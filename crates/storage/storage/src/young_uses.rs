@@ -1,4 +1,5 @@
-//! Quotas of young accounts and guests. They are counted here, so that neither another node nor a new login gives more.
+//! Quotas for new accounts and guests. Usage is tracked in the database so that reconnecting or switching nodes does
+//! not reset it.
 
 use std::time::Duration;
 
@@ -8,26 +9,27 @@ use sha2::{Digest as _, Sha256};
 use crate::db::{Sql, args};
 use crate::{Accounts, StorageError};
 
-/// Longest period of a quota, and time for which a use is kept: one day.
+/// How long charges are retained, which is also the longest supported quota period.
 const KEPT_TIME: Duration = Duration::from_hours(24);
 
-/// A use of a quota. Only hashes of its texts are stored.
+/// A charge against a quota. Its strings are stored only as hashes.
 #[derive(Debug, Clone, Copy)]
 pub struct YoungUse<'a> {
-    /// Name of the quota, and of its owner.
+    /// Key that identifies both the quota and its owner.
     pub quota: &'a str,
-    /// The recipient, room or file. Each counts once.
+    /// The recipient, room or file. Each target is charged only once.
     pub target: &'a str,
-    /// Amount of this use.
+    /// The amount to charge.
     pub amount: i64,
-    /// Maximum of all amounts within the period.
+    /// Maximum total amount within `period`.
     pub max: i64,
-    /// The period, at most one day.
+    /// Length of the sliding window; at most one day.
     pub period: Duration,
 }
 
 impl Accounts {
-    /// Counts a use, unless its target is counted already. Returns `false`, and counts nothing, if it exceeds the quota.
+    /// Records a charge, unless its target has already been charged. Returns `false` without recording anything if it
+    /// would exceed the quota.
     #[crate::boxed]
     pub async fn count_young_use(&self, used: &YoungUse<'_>) -> Result<bool, StorageError> {
         const KNOWN: &str = "SELECT amount FROM young_uses WHERE quota = ? AND target = ?";
@@ -41,13 +43,15 @@ impl Accounts {
         if self.db.row(KNOWN, args![quota, target]).await?.is_some() {
             return Ok(true);
         }
+
         let now = self.clock.now();
         let since = now - used.period;
         if self.young_amount(quota, since).await?.saturating_add(used.amount) > used.max {
             return Ok(false);
         }
+
         self.db.execute(ADD, args![quota, target, used.amount, now]).await?;
-        // Other sessions may have added theirs at the same time.
+        // Check again, since other sessions may have recorded charges concurrently.
         if self.young_amount(quota, since).await? > used.max {
             self.db.execute(TAKE_BACK, args![quota, target]).await?;
             return Ok(false);
@@ -55,7 +59,7 @@ impl Accounts {
         Ok(true)
     }
 
-    /// Deletes uses that no longer count. Returns their number.
+    /// Deletes expired charges and returns the number deleted.
     #[crate::boxed]
     pub async fn forget_young_uses(&self) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM young_uses WHERE used_at < ?";

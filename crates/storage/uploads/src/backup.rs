@@ -1,12 +1,14 @@
-//! Contents in backups. Those in the database are part of its tables. Those on a server with the protocol of S3 stay
-//! there. So only contents in the directory are read and written here.
+//! Backup and restore of file contents.
+//!
+//! Only the directory store needs to be backed up here: contents in the database are backed up with its tables, and
+//! contents in S3 stay in the bucket.
 
 use futures_util::TryStreamExt;
 use storage::{AccountId, FilePlace, StoredFile};
 
 use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
 
-/// A content from a backup that is being stored.
+/// Writer for a file's contents during a restore.
 pub struct RestoredContent {
     files: Files,
     id: String,
@@ -15,10 +17,10 @@ pub struct RestoredContent {
 }
 
 impl Files {
-    /// Reads a content for a backup; `None` if the backup does not need it.
+    /// Opens a file's contents for a backup. Returns `None` if the backup does not need them.
     ///
     /// # Errors
-    /// If the file is not in the directory, or cannot be read.
+    /// Fails if the file is missing from the directory or cannot be read.
     #[crate::boxed]
     pub async fn read_for_backup(&self, file: &StoredFile) -> Result<Option<Content>, StoreError> {
         if file.place != FilePlace::Directory || file.bytes == 0 {
@@ -28,19 +30,19 @@ impl Files {
         Ok(Some(content))
     }
 
-    /// Deletes all contents in the directory, whose files a restore has deleted from the database.
+    /// Empties the directory store after a restore has deleted the corresponding database rows.
     ///
     /// # Errors
-    /// If the directory cannot be deleted.
+    /// Fails if the directory cannot be deleted.
     pub fn clear_directory(&self) -> Result<(), StoreError> {
         Ok(self.inner.stores.clear_directory()?)
     }
 
-    /// Begins to store a content from a backup: in the directory with SQLite, and otherwise in the database, so that
-    /// all servers have it.
+    /// Begins restoring a file's contents from a backup. They go to the directory with SQLite, and otherwise to the
+    /// database so that all nodes can read them.
     ///
     /// # Errors
-    /// If the store cannot be used.
+    /// Fails if the store is unavailable.
     pub fn restore(&self, id: &str) -> Result<RestoredContent, StoreError> {
         let place = self.inner.stores.place(StoreChoice::Auto);
         Ok(RestoredContent {
@@ -53,10 +55,11 @@ impl Files {
 }
 
 impl Files {
-    /// Gives an account one file of a backup again, at its old address, in the store for new files.
+    /// Restores a single file to an account under its original URL, using the currently configured store.
     ///
     /// # Errors
-    /// [`StoreError::Incomplete`] if the content is shorter than the file. Otherwise if the store fails.
+    /// Returns [`StoreError::Incomplete`] if `content` is shorter than the recorded size, or another error if the store
+    /// fails.
     #[crate::boxed]
     pub async fn put_back(
         &self,
@@ -67,6 +70,7 @@ impl Files {
         let (storage, stores) = (&self.inner.storage, &self.inner.stores);
         let place = stores.place(self.settings().store);
         storage.backups().begin_file(account, file, place).await?;
+
         let mut writer = stores.write(place, &file.id, None)?;
         let copied = async {
             let mut length = 0;
@@ -81,6 +85,7 @@ impl Files {
             self.delete_content(&file.id, place).await?;
             return Err(error);
         }
+
         writer.finish().await?;
         storage.files().complete(&file.id, file.expires_at).await?;
         Ok(())
@@ -88,25 +93,25 @@ impl Files {
 }
 
 impl RestoredContent {
-    /// Id of the file.
+    /// Returns the ID of the file being restored.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Adds the next bytes.
+    /// Appends the next chunk.
     ///
     /// # Errors
-    /// If the store fails.
+    /// Fails if the store cannot be written.
     #[crate::boxed]
     pub async fn put(&mut self, bytes: Vec<u8>) -> Result<(), StoreError> {
         self.writer.put(&bytes).await
     }
 
-    /// Makes the content readable.
+    /// Finishes writing and makes the file readable.
     ///
     /// # Errors
-    /// If the store fails.
+    /// Fails if the store cannot be written.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), StoreError> {
         self.writer.finish().await?;

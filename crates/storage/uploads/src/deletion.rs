@@ -1,4 +1,5 @@
-//! Deletes files: expired ones, those of deleted accounts, interrupted uploads, and what an administrator deletes.
+//! File deletion: on request by an administrator, and as cleanup after expiry, account deletion or an interrupted
+//! upload.
 
 use base::jobs::{Done, HOUR, Job};
 use i18n::StaticText;
@@ -7,17 +8,17 @@ use storage::FilePlace;
 use crate::{Files, StoreError, slot::SLOT_TIME};
 
 impl Files {
-    /// Deletes a file. Nobody can read it from now on, even if its content cannot be deleted yet. Returns `false` if it
-    /// does not exist.
+    /// Deletes a file, or returns `false` if it does not exist. The file becomes inaccessible immediately, even if its
+    /// contents cannot be removed yet.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn delete(&self, id: &str) -> Result<bool, StoreError> {
         let Some(file) = self.inner.storage.files().get(id).await? else {
             return Ok(false);
         };
-        // The row stays until the slot has ended. Otherwise the same upload could bring the file back.
+        // Keep the row until the slot expires, so that replaying the upload cannot recreate the file.
         let slot_end = file.created_at + SLOT_TIME;
         self.inner.storage.files().expire(id, slot_end).await?;
         if let Err(error) = self.inner.stores.delete(file.place, id).await {
@@ -26,7 +27,7 @@ impl Files {
         Ok(true)
     }
 
-    /// The job that deletes expired files.
+    /// Returns the scheduled job that deletes expired files.
     #[must_use]
     pub fn job(&self) -> Job {
         Job::new(
@@ -37,10 +38,10 @@ impl Files {
         )
     }
 
-    /// Deletes the contents of all files that nobody can read any more. Returns their number.
+    /// Deletes all files that are no longer accessible and returns the number deleted.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StoreError> {
         let (mut deleted, mut after) = (0, String::new());
@@ -59,7 +60,7 @@ impl Files {
         }
     }
 
-    /// Deletes the content, and then the file's row: as long as the row is there, the deletion is tried again.
+    /// Deletes a file's contents and then its row. The row goes last so that a failed deletion is retried.
     pub(crate) async fn delete_content(&self, id: &str, place: FilePlace) -> Result<(), StoreError> {
         self.inner.stores.delete(place, id).await?;
         Ok(self.inner.storage.files().remove(id).await?)
@@ -67,5 +68,5 @@ impl Files {
 }
 
 fn report(error: &StoreError) {
-    tracing::warn!(target: "files", %error, "could not delete the content of a file; trying again later");
+    tracing::warn!(target: "files", %error, "failed to delete file contents; will retry later");
 }

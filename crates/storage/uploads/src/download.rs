@@ -1,4 +1,4 @@
-//! Reads files for downloads.
+//! File lookup and streaming for downloads.
 
 use std::ops::Range;
 
@@ -8,14 +8,14 @@ use storage::{StorageError, StoredFile};
 
 use crate::{Files, StoreError, self_test::is_self_test};
 
-/// Content of a file, in pieces.
+/// A file's contents as a stream of chunks.
 pub type Content = BoxStream<'static, Result<Bytes, StoreError>>;
 
 impl Files {
-    /// Finds a file by the id in its address.
+    /// Looks up a file by the ID in its URL.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn find(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         let files = self.inner.storage.files();
@@ -24,22 +24,22 @@ impl Files {
             false => files.get(id).await,
         };
         match found {
-            // Anybody can ask for any address. That must not look like a failure of the database.
+            // The ID is untrusted input, so an invalid one must not be reported as a database failure.
             Err(StorageError::Nul) => Ok(None),
             found => found,
         }
     }
 
-    /// Time until the file is deleted, in seconds.
+    /// Returns the number of seconds until the file expires.
     #[must_use]
     pub fn seconds_left(&self, file: &StoredFile) -> u64 {
         u64::try_from(file.expires_at.duration_since(self.inner.storage.now()).as_secs()).unwrap_or(0)
     }
 
-    /// Reads a part of a file. The range is not empty, and within the file.
+    /// Streams a byte range of a file. `range` must be non-empty and within bounds.
     ///
     /// # Errors
-    /// If the store does not answer.
+    /// Fails if the store is unavailable.
     #[crate::boxed]
     pub async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Content, StoreError> {
         if !is_self_test(&file.id) {

@@ -1,20 +1,14 @@
-//! Files that users upload and share (XEP-0363): who may upload what, where the contents are, and when they are
-//! deleted.
+//! HTTP File Upload (XEP-0363): permissions, content storage and retention.
 //!
-//! A client asks for a *slot*: an address for the upload, and one for the download. The address for the upload is
-//! signed, so any server of a cluster takes the upload, and nothing is stored before it.
+//! A client requests a *slot*, which consists of an upload URL and a download URL. The upload URL is signed, so any
+//! node can accept the upload and nothing needs to be stored beforehand.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | slots: limits, names, signed addresses | `slot`, `name`, `token` |
-//! | upload and download | `upload`, `download` |
-//! | deletion | `deletion` |
-//! | contents in backups | `backup` |
-//! | contents: in a directory, in the database, or on a server with the protocol of S3 | `store/` |
-//! | the file of the self-test | `self_test` |
-//! | settings | `settings` |
+//! - `slot`, `name`, `token`: slot limits, file name sanitization and URL signing
+//! - `upload`, `download`, `deletion`: the file lifecycle
+//! - `store`: content storage in a directory, the database or an S3-compatible bucket
+//! - `backup`: backup and restore of file contents
 //!
-//! `im` answers the requests for slots, and `http_server` has the HTTP part.
+//! The `im` crate handles slot requests, and `http_server` provides the HTTP endpoints.
 
 mod backup;
 mod deletion;
@@ -34,8 +28,8 @@ use base::limits::{Bound, Budget, Limit, Unit};
 use storage::Storage;
 use transport::PublicUrl;
 
-// Public async functions return boxed futures, except those with generic or borrowed parameters. Otherwise every crate
-// that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate. Those with
+// generic or borrowed parameters are exempt.
 use async_recursion::async_recursion as boxed;
 
 pub use backup::RestoredContent;
@@ -54,26 +48,26 @@ use store::Stores;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&Limit] = &[&UPLOADS, &store::PARTS];
 
-/// Path of all files, on every server that serves them.
+/// URL path prefix under which every node serves files.
 pub const PATH: &str = "/upload";
 
-/// Uploads that a server receives at the same time. Each keeps up to 512 KiB in memory.
+/// Maximum concurrent uploads per node. Each buffers up to 512 KiB.
 const UPLOADS_MAX: usize = 32;
-/// Uploads of one account among them. Otherwise one with slow uploads could keep all others waiting.
+/// Maximum concurrent uploads per account, so that one account's slow uploads cannot starve the others.
 const UPLOADS_OF_ACCOUNT_MAX: usize = 8;
 
 const UPLOADS: Limit = Limit {
     name: "files_uploads",
-    subject: "Uploads at the same time",
+    subject: "Concurrent uploads",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(UPLOADS_MAX)),
         ("account", Bound::Fixed(UPLOADS_OF_ACCOUNT_MAX)),
     ],
-    excess: "The upload waits, and is refused if that takes long.",
+    excess: "The upload is queued, and rejected if it waits too long.",
 };
 
-/// The files of all accounts. Clones share everything.
+/// Cloneable handle to the file upload service.
 #[derive(Clone)]
 pub struct Files {
     inner: Arc<Inner>,
@@ -85,7 +79,7 @@ struct Inner {
     signing_key: Arc<dyn SigningKey>,
     public_url: Arc<PublicUrl>,
     stores: Stores,
-    /// Permits for uploads, by account number.
+    /// Upload permits, keyed by account ID.
     uploads: Budget<i64>,
 }
 
@@ -93,25 +87,25 @@ struct Inner {
 pub struct Parts {
     /// The database.
     pub storage: Storage,
-    /// Settings. They may change at any time.
+    /// Upload settings, which may change at runtime.
     pub settings: Arc<ArcSwap<Settings>>,
-    /// Key for the addresses of uploads.
+    /// Provides the key that signs upload URLs.
     pub signing_key: Arc<dyn SigningKey>,
-    /// Beginning of all addresses.
+    /// Base for upload and download URLs.
     pub public_url: Arc<PublicUrl>,
-    /// Directory for contents, and for temporary files of uploads to S3. It is created when it is needed.
+    /// Directory for file contents and for temporary files during S3 uploads. Created on demand.
     pub directory: PathBuf,
-    /// TLS for connections to a server with the protocol of S3.
+    /// TLS configuration for S3 connections.
     pub tls: TlsSource,
 }
 
-/// Source of the key that signs the addresses for uploads. It is not in the database, and the same on every server.
+/// Provides the key that signs upload URLs. The key is the same on every node and is not stored in the database.
 pub trait SigningKey: Send + Sync + 'static {
-    /// Returns the key; `None` if this server does not have it.
+    /// Returns the key, or `None` if it is unavailable on this node.
     fn get(&self) -> KeyReply<'_>;
 }
 
-/// Future for the key.
+/// Future that resolves to the signing key.
 pub type KeyReply<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
 
 impl Files {
@@ -139,7 +133,7 @@ impl Files {
         }
     }
 
-    /// The current settings.
+    /// Returns a snapshot of the current settings.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.inner.settings.load_full()

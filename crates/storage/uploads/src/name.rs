@@ -1,33 +1,33 @@
-//! Names of files: what users see, and what the address contains.
+//! File name sanitization and URL encoding.
 
-/// Maximum length of a name, in bytes. Its percent-encoded form must fit into the first line of an HTTP request.
+/// Maximum name length in bytes. The percent-encoded name must fit in an HTTP request line.
 const NAME_BYTES_MAX: usize = 200;
-/// Longest ending that is kept when a name is shortened, in bytes.
+/// Longest extension that is preserved when truncating a name, in bytes.
 const ENDING_BYTES_MAX: usize = 16;
-/// Name of a file whose own name cannot be used.
+/// Fallback for unusable names.
 const DEFAULT_NAME: &str = "file";
 
-/// The name without a path and without characters that hide something. Everything else stays as the client wrote it,
-/// the ending in particular (XEP-0363 §4).
+/// Strips path components and invisible characters from a file name. Everything else is preserved, in particular the
+/// extension (XEP-0363 §4).
 pub(crate) fn clean(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let visible: String = last.chars().filter(|character| !is_hidden(*character)).collect();
     let name = shortened(visible.trim());
     match name.as_str() {
-        // Clients and proxies would resolve them as parts of the path.
+        // Clients and proxies would normalize these path segments away.
         "" | "." | ".." => DEFAULT_NAME.to_owned(),
         _ => name,
     }
 }
 
-/// Control characters, and those that change the direction of the text around them: `gpj.exe` would look like
+/// Returns whether this is a control or bidirectional formatting character. The latter can disguise `gpj.exe` as
 /// `exe.jpg`.
 fn is_hidden(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Shortens a long name, and keeps its ending.
+/// Truncates an overlong name, preserving its extension.
 fn shortened(name: &str) -> String {
     if name.len() <= NAME_BYTES_MAX {
         return name.to_owned();
@@ -38,7 +38,7 @@ fn shortened(name: &str) -> String {
     format!("{}{ending}", &name[..end])
 }
 
-/// Encodes a text as one segment of a URL's path (RFC 3986 §2.1).
+/// Percent-encodes a string as a single URL path segment (RFC 3986 §2.1).
 #[must_use]
 pub fn percent_encoded(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
@@ -61,7 +61,7 @@ mod tests {
         for (name, expected) in [
             ("très cool.jpg", "très cool.jpg"),
             ("گزارش-۱۴.xlsx", "گزارش-۱۴.xlsx"),
-            // Composed and decomposed: both stay as they are.
+            // Composed and decomposed forms are both preserved.
             ("K\u{fc}che.jpg", "K\u{fc}che.jpg"),
             ("Ku\u{308}che.jpg", "Ku\u{308}che.jpg"),
             ("a+b&c?d#e.png", "a+b&c?d#e.png"),

@@ -1,4 +1,4 @@
-//! The file that the self-test uploads. It takes the way of all files, into the same store, but belongs to no account.
+//! Self-test uploads, which use the same code path and store as regular files but belong to no account.
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -6,14 +6,14 @@ use storage::NewFile;
 
 use crate::{Files, Slot, SlotError, SlotRequest, UploadError, slot::SLOT_TIME, upload::DEFAULT_TYPE};
 
-/// Size of the file of the self-test.
+/// Size of the self-test file.
 pub const SELF_TEST_BYTES: usize = 4096;
 
 impl Files {
-    /// Creates a slot for the self-test. The limits for types and sizes of users' files do not apply.
+    /// Creates a slot for the self-test, bypassing the configured type and size limits.
     ///
     /// # Errors
-    /// If the file is larger than [`SELF_TEST_BYTES`], or the server has no room.
+    /// Fails if the file is larger than [`SELF_TEST_BYTES`] or the server's storage quota is exhausted.
     pub async fn slot_for_self_test(&self, request: SlotRequest<'_>) -> Result<Slot, SlotError> {
         if request.bytes > SELF_TEST_BYTES as u64 {
             return Err(SlotError::TooLarge(SELF_TEST_BYTES as u64));
@@ -22,7 +22,7 @@ impl Files {
         self.sign_slot(&request, &id, DEFAULT_TYPE.to_owned()).await
     }
 
-    /// Deletes the file of the self-test that has this address for its download. If that fails, it expires soon.
+    /// Deletes the self-test file with this download URL. This is best effort, since the file expires soon anyway.
     #[crate::boxed]
     pub async fn delete_for_self_test(&self, url: &str) {
         let id = url.rsplit('/').nth(1).unwrap_or_default();
@@ -47,7 +47,8 @@ impl Files {
     }
 }
 
-/// Whether this is the id of a file of the self-test. The server chooses all ids, and signs them.
+/// Returns whether `id` belongs to a self-test file. The prefix can be trusted because the server generates and signs
+/// all IDs.
 pub(crate) fn is_self_test(id: &str) -> bool {
     id.starts_with(storage::Files::SELF_TEST_PREFIX)
 }

@@ -1,98 +1,98 @@
-//! Settings of uploads.
+//! File upload properties.
 
 use std::fmt;
 
 use base::settings::{Check, Choice, Properties, SHORT, StaticText};
 use storage::FileQuota;
 
-/// Limits and store for uploaded files. Changes apply to new uploads.
+/// Upload limits and storage location. Changes apply to new uploads.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// Most apps need file uploads to send pictures (XEP-0363).
+    /// Most clients need file uploads to send images (XEP-0363).
     #[property("files.enabled", "Users can share files")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
     /// Larger files cannot be uploaded.
-    #[property("files.max_bytes", "Maximum size of a file", range = 1024..=4096 << 20)]
-    // OMEMO adds 16 bytes to a file of 100 MiB.
+    #[property("files.max_bytes", "Maximum file size", range = 1024..=4096 << 20)]
+    // 100 MiB, plus the 16 bytes that OMEMO encryption adds.
     #[default(100 * 1024 * 1024 + 16)]
     pub max_bytes: u64,
     /// Leave empty to allow all types. Encrypted files have the type application/octet-stream.
-    #[property("files.types", "Allowed types of files", list = TYPES)]
+    #[property("files.types", "Allowed file types", list = TYPES)]
     #[effects(none)]
     pub types: Vec<String>,
-    /// Counted from the upload. A change applies only to new files.
+    /// Retention period, measured from the time of upload. Changes apply only to new files.
     #[property("files.retention_days", "Files are deleted after", range = 1..=36_500)]
     #[default(30)]
     pub keep_days: u32,
-    /// How many files one account can upload within 24 hours.
+    /// Maximum number of files that an account can upload in 24 hours.
     #[property("files.per_day", "Daily file limit per account", range = 1..=1_000_000)]
     #[default(1000)]
     pub day_files: u64,
-    /// How much data one account can upload within 24 hours.
+    /// Maximum amount of data that an account can upload in 24 hours.
     #[property("files.bytes_per_day", "Daily upload volume per account", range = 1024..=1_048_576 << 20)]
     #[default(1024 * 1024 * 1024)]
     pub day_bytes: u64,
-    /// When the files on this server reach this total, nobody can upload more.
-    #[property("files.total_bytes", "Maximum size of all files", range = 1024..=1_073_741_824 << 20)]
+    /// Once the stored files reach this total size, all further uploads are rejected.
+    #[property("files.total_bytes", "Total file storage quota", range = 1024..=1_073_741_824 << 20)]
     #[default(100 * 1024 * 1024 * 1024)]
     pub total_bytes: u64,
-    /// Applies to new files; existing files stay where they are. Folder (directory) uses the "files" folder in the data
-    /// directory, which all servers of a cluster must share. Database (database) makes files available to all servers.
-    /// S3 (s3) works with any server compatible with Amazon S3. Automatic (auto) uses the folder with SQLite, and the
-    /// database otherwise.
-    #[property("files.store", "Where files are stored")]
+    /// Applies to new files; existing files are not moved. Directory (directory) uses the "files" subdirectory of the
+    /// data directory, which all nodes in a cluster must share. Database (database) makes files available to all nodes.
+    /// S3 (s3) works with any S3-compatible service. Automatic (auto) uses the directory with SQLite, and the database
+    /// otherwise.
+    #[property("files.store", "File storage location")]
     #[effects(RevealsContent, LastingAccess, Outbound)]
     pub store: StoreChoice,
-    /// Server with the protocol of S3, for [`StoreChoice::S3`].
+    /// Bucket settings for [`StoreChoice::S3`].
     #[properties]
     pub s3: S3Settings,
 }
 
-/// Store for the contents of new files.
+/// Storage location for new files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StoreChoice {
-    /// A directory if the database is SQLite, which only one server can use. Otherwise the database, so that all
-    /// servers of a cluster have the contents.
+    /// A directory with SQLite, which is limited to one node. Otherwise the database, so that all nodes can read the
+    /// files.
     #[default]
     Auto,
-    /// A directory. In a cluster, all servers must see the same one.
+    /// A directory, which all nodes in a cluster must share.
     Directory,
     /// The database.
     Database,
-    /// A server with the protocol of S3.
+    /// An S3-compatible bucket.
     S3,
 }
 
 impl Choice for StoreChoice {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Auto, "auto", StaticText("Automatic")),
-        (Self::Directory, "directory", StaticText("Folder")),
+        (Self::Directory, "directory", StaticText("Directory")),
         (Self::Database, "database", StaticText("Database")),
         (Self::S3, "s3", StaticText("S3 server")),
     ];
 }
 
-/// A bucket on a server with the protocol of Amazon S3.
+/// Connection settings for an S3-compatible bucket.
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(RevealsContent, LastingAccess, Outbound)]
 pub struct S3Settings {
     /// Only used when files are stored in S3. Leave empty for Amazon S3.
-    #[property("files.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]
+    #[property("files.s3_endpoint", "S3 endpoint URL", text = ENDPOINT)]
     pub endpoint: String,
-    /// Region of the bucket. Most servers other than Amazon ignore it.
+    /// The bucket's region. Most providers other than Amazon ignore it.
     #[property("files.s3_region", "S3 region", text = SHORT)]
     #[default("us-east-1".to_owned())]
     pub region: String,
     /// The bucket must already exist and should not be public.
     #[property("files.s3_bucket", "S3 bucket", text = SHORT)]
     pub bucket: String,
-    /// ID of the access key for the bucket.
+    /// Access key ID for the bucket.
     #[property("files.s3_access_key", "S3 access key", text = SHORT)]
     pub access_key: String,
-    /// The secret that belongs to the access key.
+    /// Secret access key for the bucket.
     #[property("files.s3_secret", "S3 secret", text = SHORT)]
     pub secret: String,
 }
@@ -106,13 +106,13 @@ impl Settings {
         }
     }
 
-    /// Bytes of the largest file that any account can upload.
+    /// Returns the effective maximum file size in bytes, taking quotas into account.
     #[must_use]
     pub fn largest_file(&self) -> u64 {
         self.max_bytes.min(self.day_bytes).min(self.total_bytes)
     }
 
-    /// Whether files of this type may be uploaded.
+    /// Returns whether files of this media type may be uploaded.
     #[must_use]
     pub fn allows(&self, media_type: &str) -> bool {
         let matches = |allowed: &String| match allowed.strip_suffix('*') {
@@ -124,7 +124,7 @@ impl Settings {
 }
 
 impl fmt::Debug for S3Settings {
-    /// Leaves out the secret.
+    /// Omits the credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("S3Settings")
             .field("endpoint", &self.endpoint)
@@ -135,14 +135,14 @@ impl fmt::Debug for S3Settings {
 }
 
 const ENDPOINT: Check = Check {
-    allowed: StaticText("an address that begins with https: or http:, or nothing"),
+    allowed: StaticText("a URL starting with https:// or http://, or an empty value"),
     is_allowed: |text| {
         let is_web = text.starts_with("https://") || text.starts_with("http://");
         text.is_empty() || (is_web && text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic()))
     },
 };
 const TYPES: Check = Check {
-    allowed: StaticText("lower-case types such as \"image/png\" or \"image/*\""),
+    allowed: StaticText("lowercase media types such as \"image/png\" or \"image/*\""),
     is_allowed: |text| {
         let is_part = |part: &str| {
             let is_allowed =

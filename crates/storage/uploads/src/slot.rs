@@ -1,4 +1,4 @@
-//! XEP-0363 §4: a slot is an address for an upload, and one for the download.
+//! Upload slots (XEP-0363 §4). A slot is a signed upload URL and the corresponding download URL.
 
 use std::time::Duration;
 
@@ -7,73 +7,73 @@ use storage::{AccountId, FileRoom, StorageError};
 
 use crate::{Files, PATH, name, percent_encoded, token::Permission};
 
-/// Time in which an upload must begin (XEP-0363 §8 recommends 300 s).
+/// How long a client has to begin its upload (XEP-0363 §8 recommends 300 s).
 pub(crate) const SLOT_TIME: Duration = Duration::from_mins(5);
-/// Longest media type, in bytes.
+/// Maximum length of a media type, in bytes.
 const TYPE_BYTES_MAX: usize = 200;
 
 /// A client's request for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotRequest<'a> {
-    /// The account of the client.
+    /// The requesting account.
     pub account: AccountId,
-    /// Domain of the account.
+    /// The account's domain.
     pub domain: &'a str,
-    /// Whether the client's stream is encrypted. Then the addresses have TLS, too.
+    /// Whether the client's stream is encrypted, in which case the URLs use HTTPS.
     pub is_encrypted: bool,
-    /// Origin at which the client's web page and this server both are. It takes precedence over `is_encrypted`.
+    /// The origin that a browser-based client shares with this server, if any. Takes precedence over `is_encrypted`.
     pub page_origin: Option<&'a str>,
-    /// Name of the file, as the client sent it.
+    /// The unsanitized file name sent by the client.
     pub name: &'a str,
-    /// Size of the file.
+    /// File size.
     pub bytes: u64,
-    /// Media type; empty if the client did not name one.
+    /// Media type; empty if the client did not specify one.
     pub media_type: &'a str,
 }
 
-/// Addresses for one file.
+/// The URLs for one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slot {
-    /// Address for the upload.
+    /// Signed upload URL.
     pub put: String,
-    /// Address for the download.
+    /// Download URL.
     pub get: String,
 }
 
-/// Reason why there is no slot.
+/// Reason for rejecting a slot request.
 #[derive(Debug, thiserror::Error)]
 pub enum SlotError {
-    /// Uploads are switched off.
-    #[error("uploads are switched off on this server")]
+    /// Uploads are disabled.
+    #[error("uploads are disabled on this server")]
     Disabled,
-    /// The file is too large. The value is the largest size, in bytes.
+    /// The file exceeds the given maximum size in bytes.
     #[error("the file is too large: at most {0} bytes are allowed")]
     TooLarge(u64),
     /// The file is empty.
     #[error("the file is empty")]
     Empty,
     /// Files of this type are not allowed.
-    #[error("files of this type are not allowed here")]
+    #[error("this file type is not allowed")]
     Type,
-    /// The account has uploaded too much. There is room again at this time.
-    #[error("you have uploaded too much today; try again later")]
+    /// The account has exhausted its daily quota until the given time.
+    #[error("you have reached your daily upload limit; try again later")]
     AccountFull(Timestamp),
-    /// The server has no room for more files.
-    #[error("this server has no room for more files")]
+    /// The server-wide storage quota is exhausted.
+    #[error("this server is out of storage space for files")]
     Full,
-    /// The server lacks its key.
-    #[error("this server cannot sign addresses now")]
+    /// The signing key is unavailable on this node.
+    #[error("this server cannot create upload links right now")]
     NoKey,
-    /// The database failed.
+    /// A database operation failed.
     #[error("{0}")]
     Storage(#[from] StorageError),
 }
 
 impl Files {
-    /// Creates a slot. Stores nothing: the address has everything that the upload needs.
+    /// Creates a slot. Nothing is stored, because the signed URL carries all the state that the upload needs.
     ///
     /// # Errors
-    /// If the account may not upload this file now.
+    /// Fails if the account is not currently allowed to upload this file.
     pub async fn slot(&self, request: SlotRequest<'_>) -> Result<Slot, SlotError> {
         let settings = self.settings();
         let media_type = normalized(request.media_type).ok_or(SlotError::Type)?;
@@ -92,7 +92,7 @@ impl Files {
         self.sign_slot(&request, &base::random::hex_id(), media_type).await
     }
 
-    /// Creates the slot for a file with this id, if there is room for it.
+    /// Checks the quotas and builds the signed slot for file `id`.
     pub(crate) async fn sign_slot(
         &self,
         request: &SlotRequest<'_>,
@@ -105,6 +105,7 @@ impl Files {
             FileRoom::AccountFull(until) => return Err(SlotError::AccountFull(until)),
             FileRoom::Full => return Err(SlotError::Full),
         }
+
         let key = self.inner.signing_key.get().await.ok_or(SlotError::NoKey)?;
         let name = name::clean(request.name);
         let permission = Permission {
@@ -113,6 +114,7 @@ impl Files {
             media_type,
             expires_at: storage.now() + SLOT_TIME,
         };
+
         let (url, domain) = (&self.inner.public_url, request.domain);
         let (put, get) = match request.page_origin {
             Some(page) => (url.for_page(page), url.shared_by_page(page, domain)),
@@ -127,7 +129,8 @@ impl Files {
     }
 }
 
-/// A media type in lower case and without parameters; `None` if it is not one (RFC 9110 §8.3.1). Empty stays empty.
+/// Lowercases a media type and strips its parameters. Returns `None` if it is invalid (RFC 9110 §8.3.1). An empty
+/// string is passed through.
 pub(crate) fn normalized(media_type: &str) -> Option<String> {
     let essence = media_type.split(';').next().unwrap_or_default().trim();
     let is_token = |part: &str| {

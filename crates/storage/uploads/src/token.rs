@@ -1,4 +1,4 @@
-//! Signed permission for one upload. It is part of the address, so any server of a cluster can check it.
+//! Signed upload tokens. The token is embedded in the upload URL, so any node can verify it.
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -7,32 +7,32 @@ use serde::{Deserialize, Serialize};
 
 /// Length of the signature in bytes.
 const SIGNATURE_BYTES: usize = 32;
-/// Longest token that is read, in characters.
+/// Maximum accepted token length, in characters.
 const TOKEN_CHARS_MAX: usize = 1024;
 
 /// Permission to upload one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Permission {
-    /// The account that uploads.
+    /// The uploader's account ID.
     pub(crate) account: i64,
-    /// Size of the file.
+    /// Expected file size.
     pub(crate) bytes: u64,
-    /// Media type; empty if the client did not name one.
+    /// Media type; empty if the client did not specify one.
     pub(crate) media_type: String,
-    /// Time until which the upload must begin.
+    /// Deadline for starting the upload.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub(crate) expires_at: Timestamp,
 }
 
 impl Permission {
-    /// The permission with a signature for the file with this id and name.
+    /// Encodes the permission as a signed token, bound to the given file ID and name.
     pub(crate) fn sign(&self, key: &[u8; 32], id: &str, name: &str) -> String {
-        let content = postcard::to_allocvec(self).expect("numbers and texts can always be serialized");
+        let content = postcard::to_allocvec(self).expect("integers and strings always serialize");
         let signature = hmac::sign(&signing_key(key), &signed(id, name, &content));
         URL_SAFE_NO_PAD.encode([signature.as_ref(), &content].concat())
     }
 
-    /// Reads a token; `None` if it is not one of ours, or is for another file.
+    /// Verifies and decodes a token. Returns `None` if it is invalid or was issued for a different file.
     pub(crate) fn read(token: &str, key: &[u8; 32], id: &str, name: &str) -> Option<Self> {
         if token.len() > TOKEN_CHARS_MAX {
             return None;
@@ -48,7 +48,7 @@ fn signing_key(key: &[u8; 32]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, key)
 }
 
-/// The signed bytes. The lengths keep anybody from moving the end of one part into the next.
+/// Builds the HMAC input. Length prefixes keep an attacker from shifting bytes between fields.
 fn signed(id: &str, name: &str, content: &[u8]) -> Vec<u8> {
     let lengths = [id.len() as u64, name.len() as u64].map(u64::to_be_bytes);
     [lengths.concat().as_slice(), id.as_bytes(), name.as_bytes(), content].concat()

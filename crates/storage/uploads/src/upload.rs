@@ -1,4 +1,4 @@
-//! Receives files. They go straight to their store, and are never in memory as a whole.
+//! Upload handling. Files are streamed directly to their store rather than buffered in memory.
 
 use std::time::Duration;
 
@@ -9,80 +9,81 @@ use tokio::time::timeout;
 
 use crate::{Files, StoreError, self_test::is_self_test, slot::normalized, store::Writer, token::Permission};
 
-/// Time for a whole upload.
+/// Timeout for an entire upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Time without any byte after which an upload ends.
+/// How long an upload may go without receiving data.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time that an upload may wait until another one ends.
+/// How long an upload may wait for a concurrency permit.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Media type of a file whose client named none.
+/// Media type used when the client does not specify one.
 pub(crate) const DEFAULT_TYPE: &str = "application/octet-stream";
 
-/// A request to upload a file, from its address and its headers.
+/// An upload request, parsed from the URL and HTTP headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UploadRequest<'a> {
-    /// Id of the file.
+    /// File ID from the URL.
     pub id: &'a str,
-    /// Name of the file, decoded.
+    /// Percent-decoded file name.
     pub name: &'a str,
-    /// Signed permission.
+    /// The signed permission token.
     pub permission: &'a str,
-    /// Announced size; `None` if the client did not send one.
+    /// The `Content-Length`, if the client sent one.
     pub bytes: Option<u64>,
     /// Media type; empty if the client did not send one.
     pub media_type: &'a str,
 }
 
-/// Reason why an upload is refused.
+/// Reason for a failed or rejected upload.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
-    /// The address is not one of ours, or it has expired.
-    #[error("this address is not valid, or no longer: ask for a new slot")]
+    /// The upload URL is invalid or has expired.
+    #[error("the upload URL is invalid or has expired; request a new slot")]
     Permission,
-    /// The address cannot be checked now.
-    #[error("this server does not have the key for secrets")]
+    /// The URL cannot be verified because the signing key is unavailable.
+    #[error("the encryption key is not available on this node")]
     NoKey,
-    /// The request has no size.
-    #[error("the request needs a Content-Length")]
+    /// The request has no `Content-Length` header.
+    #[error("missing Content-Length header")]
     NoLength,
-    /// The size is not the one of the slot.
+    /// The size differs from the slot's, which is given in bytes.
     #[error("the slot is for a file of {0} bytes")]
     Size(u64),
-    /// The type is not the one of the slot.
-    #[error("the slot is for a file of another type")]
+    /// The media type differs from the slot's.
+    #[error("the file type does not match the slot")]
     Type,
-    /// The file exists already.
-    #[error("this file was uploaded already, or is being uploaded")]
+    /// The slot has already been used.
+    #[error("this file has already been uploaded or is being uploaded")]
     Exists,
-    /// The account or the server has no room.
-    #[error("there is no room for this file now")]
+    /// The account's or the server's quota is exhausted.
+    #[error("this file would exceed the upload quota")]
     NoRoom,
-    /// The server receives too many files.
+    /// Too many uploads are in progress.
     #[error("the server is busy with other uploads; try again")]
     Busy,
-    /// The client ended the upload, or was silent for too long.
-    #[error("the upload did not come to its end")]
+    /// The client aborted the upload or timed out.
+    #[error("the upload was interrupted")]
     Interrupted,
     /// The account was deleted.
-    #[error("the account does not exist any more")]
+    #[error("the account no longer exists")]
     NoAccount,
     /// The account is locked.
     #[error("the account is locked")]
     Locked,
-    /// The store failed.
-    #[error("the file cannot be stored now: {0}")]
+    /// The content store failed.
+    #[error("failed to store the file: {0}")]
     Store(#[from] StoreError),
-    /// The database failed.
+    /// A database operation failed.
     #[error("{0}")]
     Storage(StorageError),
 }
 
 impl Files {
-    /// Receives a file. If it fails, nothing of the file stays. The caller must not drop the future before its end: run
-    /// it in a task of its own.
+    /// Receives and stores a file, discarding any partial data on failure.
+    ///
+    /// This future is not cancel-safe, so run it in its own task.
     ///
     /// # Errors
-    /// If the permission is not valid, the content has another size, or there is no room.
+    /// Fails if the permission is invalid, the size does not match the slot, or a quota is exceeded.
     pub async fn receive<C, E>(&self, request: UploadRequest<'_>, content: C) -> Result<(), UploadError>
     where
         C: Stream<Item = Result<Bytes, E>> + Send + Unpin,
@@ -91,6 +92,7 @@ impl Files {
         let permission = self.check(&request).await?;
         let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.take(permission.account, 1)).await;
         let _permit = queued.map_err(|_| UploadError::Busy)?;
+
         let (settings, files) = (self.settings(), self.inner.storage.files());
         let place = self.inner.stores.place(settings.store);
         let now = self.inner.storage.now();
@@ -110,6 +112,7 @@ impl Files {
         if is_self_test(&new.id) {
             return self.receive_for_self_test(new, content).await;
         }
+
         match files.begin(&new, &settings.quota()).await {
             Ok(FileBegun::Done) => {}
             Ok(FileBegun::Exists) => return Err(UploadError::Exists),
@@ -117,6 +120,7 @@ impl Files {
             Err(StorageError::Conflict(_)) => return Err(UploadError::NoAccount),
             Err(error) => return Err(UploadError::Storage(error)),
         }
+
         let expires_at = storage::later(now, storage::days(settings.keep_days));
         let stored = match self.store(&new, content).await {
             Ok(()) => match files.complete(&new.id, expires_at).await {
@@ -135,7 +139,7 @@ impl Files {
         stored
     }
 
-    /// Checks the signed permission, and the headers against it.
+    /// Verifies the signed permission and checks the request headers against it.
     async fn check(&self, request: &UploadRequest<'_>) -> Result<Permission, UploadError> {
         let key = self.inner.signing_key.get().await.ok_or(UploadError::NoKey)?;
         let permission = Permission::read(request.permission, &key, request.id, request.name);
@@ -144,7 +148,8 @@ impl Files {
         if permission.expires_at <= now {
             return Err(UploadError::Permission);
         }
-        // The account may have been locked after it got the slot.
+
+        // The account may have been locked since the slot was issued.
         if !is_self_test(request.id) {
             let account = self.inner.storage.accounts().get(AccountId::new(permission.account));
             let account = account.await.map_err(UploadError::Storage)?;
@@ -152,11 +157,12 @@ impl Files {
                 return Err(UploadError::Locked);
             }
         }
+
         let bytes = request.bytes.ok_or(UploadError::NoLength)?;
         if bytes != permission.bytes {
             return Err(UploadError::Size(permission.bytes));
         }
-        // XEP-0363 §7: a type that was named for the slot should be the same now.
+        // XEP-0363 §7: the type should match the one declared in the slot request.
         let media_type = normalized(request.media_type).ok_or(UploadError::Type)?;
         let (declared, sent) = (permission.media_type.as_str(), media_type.as_str());
         if !declared.is_empty() && !sent.is_empty() && declared != sent {
@@ -181,15 +187,15 @@ impl Files {
         Ok(())
     }
 
-    /// Deletes the rest of a failed upload. If that fails, the search for expired files finds it later.
+    /// Cleans up after a failed upload. If this fails, the expiry job finishes the cleanup later.
     pub(crate) async fn discard(&self, id: &str, place: FilePlace) {
         if let Err(error) = self.delete_content(id, place).await {
-            tracing::warn!(target: "files", %error, "could not delete the rest of a failed upload; trying again later");
+            tracing::warn!(target: "files", %error, "failed to clean up an incomplete upload; will retry later");
         }
     }
 }
 
-/// Writes a content that must have this size.
+/// Copies `content` to a writer, expecting exactly `size` bytes.
 async fn copy<C, E>(mut content: C, size: u64, to: &mut Writer) -> Result<(), UploadError>
 where
     C: Stream<Item = Result<Bytes, E>> + Send + Unpin,

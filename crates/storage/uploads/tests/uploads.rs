@@ -1,4 +1,4 @@
-//! Uploads to a directory, to the database and to S3: what is stored, what is refused, and what is deleted.
+//! Tests for storing, rejecting and deleting uploads in the directory, database and S3 stores.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::{
@@ -22,7 +22,7 @@ use uploads::{
     UploadRequest,
 };
 
-/// The key, while the server has it.
+/// A signing key whose availability can be toggled.
 struct Key(AtomicBool);
 
 impl SigningKey for Key {
@@ -50,7 +50,7 @@ struct World {
 }
 
 const DAY: i64 = 86_400_000_000;
-/// Size of a file that the database stores in two pieces.
+/// A file size that spans two database chunks.
 const BYTES: usize = 300_000;
 
 impl World {
@@ -108,7 +108,7 @@ impl World {
         self.files.slot(request).await
     }
 
-    /// Uploads these pieces to the address of a slot.
+    /// Uploads `pieces` to the slot's upload URL.
     async fn upload(&self, slot: &Slot, pieces: &[&[u8]], bytes: u64, media_type: &str) -> Result<(), UploadError> {
         let (path, permission) = slot.put.split_once("?permission=").unwrap();
         let path = path.strip_prefix("https://localhost:7443/upload/").unwrap();
@@ -140,7 +140,7 @@ impl World {
         parts.concat()
     }
 
-    /// Number of contents in the directory.
+    /// Counts the files in the directory store.
     fn contents(&self) -> usize {
         std::fs::read_dir(self.directory.path().join("files")).map_or(0, Iterator::count)
     }
@@ -169,7 +169,7 @@ async fn a_file_is_read_as_it_was_uploaded_from_each_store() {
         assert_eq!(world.contents(), contents, "{store:?}");
         assert_eq!(world.read(id(&slot), 0..BYTES as u64).await, content);
         assert_eq!(world.read(id(&slot), 262_140..262_150).await, content[262_140..262_150]);
-        // The content stays readable when new ones go to another store.
+        // Existing files remain readable after switching stores.
         world.settings.store(Arc::new(Settings {
             store: StoreChoice::S3,
             ..Settings::default()
@@ -200,7 +200,7 @@ async fn a_failed_upload_leaves_nothing() {
             );
             assert_eq!(world.contents(), 0);
             assert!(world.files.find(id(&slot)).await.unwrap().is_none());
-            // The client may try it again with the same slot.
+            // The client can retry with the same slot.
             world.upload(&slot, &[b"abcde"], 5, "").await.unwrap();
             let again = world.upload(&slot, &[b"abcde"], 5, "").await.unwrap_err();
             assert!(matches!(again, UploadError::Exists), "{again}");
@@ -257,7 +257,7 @@ async fn an_upload_must_match_its_slot() {
     world.time.0.fetch_add(300_000_000, Ordering::SeqCst);
     assert!(
         matches!(refused(&slot, 3, "image/jpeg").await, UploadError::Permission),
-        "it has expired"
+        "the slot has expired"
     );
 }
 
@@ -277,7 +277,7 @@ async fn slots_are_refused_beyond_the_limits() {
     assert!(matches!(world.slot("a", 0, "image/png").await, Err(SlotError::Empty)));
     assert!(matches!(world.slot("a", 1, "text/html").await, Err(SlotError::Type)));
     assert!(matches!(world.slot("a", 1, "").await, Err(SlotError::Type)));
-    // Two slots fit, but not both uploads.
+    // Both slots are granted, but only one upload fits in the quota.
     let slots = [
         world.slot("a", 8, "image/png").await.unwrap(),
         world.slot("b", 8, "image/png").await.unwrap(),
@@ -431,7 +431,7 @@ async fn nothing_stays_on_s3_if_a_part_is_refused_or_missing() {
     }
 }
 
-/// Hundreds of clients may begin a download and not read it.
+/// Hundreds of clients may start a download and then stall.
 #[tokio::test]
 async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
     let world = World::with(Settings {

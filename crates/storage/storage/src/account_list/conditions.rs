@@ -1,4 +1,4 @@
-//! The filters of a list of accounts, as SQL.
+//! Translates account list filters to SQL.
 
 use jiff::Timestamp;
 
@@ -7,10 +7,10 @@ use crate::accounts::prefix_bounds;
 use crate::db::Value;
 use crate::{DatabaseKind, GroupNumber, HostId};
 
-/// Time of the last login, as the indexes of SQLite and PostgreSQL have it.
+/// Expression for the last login time. Must match the expression indexes in SQLite and PostgreSQL.
 pub(super) const LAST_LOGIN: &str = "COALESCE(last_login, 0)";
 
-/// A part of a statement, with its parameters.
+/// An SQL fragment with its bind parameters.
 #[derive(Clone, Default)]
 pub(super) struct Part {
     pub(super) text: String,
@@ -23,18 +23,19 @@ pub(super) enum Parameter {
     Text(String),
 }
 
-/// A filter.
+/// The SQL form of one filter.
 pub(super) struct Condition {
-    /// Test of a row of `accounts`.
+    /// Predicate on a row of `accounts`.
     pub(super) test: Part,
-    /// Query that finds the ids of all accounts that may pass, by an index. Its column is called `found`.
+    /// Index-backed query for the IDs of all accounts that may match, in a column named `found`.
     pub(super) ids: Option<Part>,
-    /// Whether the test is right only for the accounts in `ids`.
+    /// Whether the predicate is correct only when restricted to `ids`.
     pub(super) needs_ids: bool,
 }
 
 impl AccountFilter {
-    /// The filters that are set. The text comes first, because no other one can replace its ids.
+    /// Returns a condition for each active filter. The text search comes first, because no other filter's candidates
+    /// can replace its own.
     pub(super) fn conditions(&self, kind: DatabaseKind, host: HostId, now: Timestamp) -> Vec<Condition> {
         let indexed = |test: Part| Condition::new(test.clone(), Some(ids_where(host, test)));
         let is_locked = "locked = 1 AND (locked_until IS NULL OR locked_until > ?)";
@@ -58,7 +59,7 @@ impl AccountFilter {
         conditions.into_iter().flatten().collect()
     }
 
-    /// The condition for the accounts after the cursor, with its `AND`.
+    /// Returns the `AND …` clause that selects the accounts after the cursor.
     pub(super) fn start(&self) -> Part {
         let way = if self.is_descending { "<" } else { ">" };
         match (self.order, &self.after) {
@@ -71,7 +72,8 @@ impl AccountFilter {
                 } else {
                     LAST_LOGIN
                 };
-                // Not every database finds a pair of values in an index.
+                // The first comparison is redundant, but not every database can use an index for a row-value
+                // comparison.
                 let text = format!(" AND {key} {way}= ? AND ({key}, id) {way} (?, ?)");
                 Part::new(text, [(*time).into(), (*time).into(), id.get().into()])
             }
@@ -116,7 +118,7 @@ fn member(group: GroupNumber) -> Condition {
 fn unused(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
     let by_index = match (login, kind) {
         (LoginFilter::Never, DatabaseKind::Mysql) => Part::new("last_login IS NULL", []),
-        // With `= 0`, SQLite would sort them all for the order by last login.
+        // With `= 0`, SQLite would sort all matches when ordering by last login.
         (LoginFilter::Never, _) => Part::new(format!("{LAST_LOGIN} < 1"), []),
         (LoginFilter::NotSince(time), DatabaseKind::Mysql) => {
             Part::new("(last_login IS NULL OR last_login < ?)", [time.into()])
@@ -133,7 +135,8 @@ fn unused(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
     Condition::new(by_index.clone().then(rest), Some(ids_where(host, by_index)))
 }
 
-/// Compares the localpart with any number of names. They are one parameter, in JSON.
+/// Builds an `IN` or `NOT IN` predicate on the localpart. The names are bound as one JSON parameter, so their number is
+/// unlimited.
 fn listed(kind: DatabaseKind, operator: &str, names: &[String]) -> Part {
     let list = match kind {
         DatabaseKind::Sqlite => "SELECT value FROM json_each(?)",
@@ -147,7 +150,7 @@ fn listed(kind: DatabaseKind, operator: &str, names: &[String]) -> Part {
     Part::new(format!("localpart {operator} ({list})"), [Parameter::Text(json)])
 }
 
-/// Finds a text in the names of an account. These functions have no wildcards.
+/// Builds a substring match on an account's names. Unlike `LIKE`, `instr` and `strpos` have no wildcards.
 fn contains(kind: DatabaseKind, text: &str) -> Part {
     let joined = |parts: &[&str]| match kind {
         DatabaseKind::Mysql => format!("CONCAT({})", parts.join(", ")),
@@ -158,7 +161,7 @@ fn contains(kind: DatabaseKind, text: &str) -> Part {
     } else {
         "instr"
     };
-    // Without an @, the letters of the domain would find everybody.
+    // Search the domain only if `text` contains `@`. Otherwise any substring of the domain would match every account.
     let address = match text.contains('@') {
         true => joined(&[
             "localpart",
@@ -175,7 +178,7 @@ fn contains(kind: DatabaseKind, text: &str) -> Part {
     Part::new(test, [text.into(), text.into()])
 }
 
-/// The ids of the accounts with a name that starts with the first word of a text, at any host.
+/// Selects the IDs of accounts with a name that starts with the first word of `text`. The vCard matches span all hosts.
 fn starting_with(kind: DatabaseKind, host: HostId, text: &str) -> Part {
     let word = text.split([' ', '@']).next().unwrap_or_default();
     let collation = if kind == DatabaseKind::Postgres {
@@ -204,7 +207,7 @@ impl Part {
         }
     }
 
-    /// Appends another part.
+    /// Appends `next` and its parameters.
     pub(super) fn then(mut self, next: Self) -> Self {
         self.text.push_str(&next.text);
         self.parameters.extend(next.parameters);

@@ -1,7 +1,8 @@
-//! Lists of the accounts of a host, with filters, and their lengths.
+//! Filtered, paginated listing and counting of a host's accounts.
 //!
-//! Every filter and every order has an index, but a query can follow only one. If one of the filters lets few accounts
-//! pass, these are read and sorted. Otherwise the query follows the index of the order, and soon has a full page.
+//! Every filter and sort order has an index, but a query can use only one. If some filter is selective, the query
+//! fetches that filter's matches and sorts them. Otherwise it scans the sort order's index, which fills a page quickly
+//! because many rows match.
 
 mod conditions;
 #[cfg(test)]
@@ -14,46 +15,46 @@ use crate::db::{Row, Sql, args};
 use crate::{Account, AccountId, Accounts, DatabaseKind, GroupNumber, HostId, StorageError};
 use conditions::{Condition, Part};
 
-/// Filter and order for a list of accounts of one host. An account must pass all filters.
+/// Filters and sort order for listing a host's accounts. An account must match every filter.
 #[derive(Debug, Clone, Default)]
 pub struct AccountFilter {
-    /// Only localparts that start with this text.
+    /// Matches localparts with this prefix.
     pub prefix: String,
-    /// Only accounts with this text in their localpart, or in the name or the email address of their vCard. With an
-    /// `@`, it can also be in their bare JID. It is in lower case.
+    /// Lowercase substring to find in the localpart, vCard name or vCard email address. A string containing `@` is also
+    /// matched against the bare JID.
     pub text: String,
-    /// Whether `text` must be at the beginning of one of these. Only then can an index find it.
+    /// Whether `text` must match at the start of a field. Only such a search can use an index.
     pub is_text_at_start: bool,
-    /// Only accounts that are locked now.
+    /// Matches only accounts that are currently locked.
     pub is_locked: bool,
-    /// Only accounts that are not in use.
+    /// Matches only inactive accounts.
     pub login: Option<LoginFilter>,
-    /// Only members of this group.
+    /// Matches only members of this group.
     pub group: Option<GroupNumber>,
-    /// Only accounts of the source with this name. Empty: those that have no source.
+    /// Matches accounts from the named authentication backend. An empty string matches accounts without a backend.
     pub source: Option<String>,
-    /// Only these localparts.
+    /// Restricts the list to these localparts.
     pub among: Option<Vec<String>>,
-    /// None of these localparts.
+    /// Excludes these localparts.
     pub except: Vec<String>,
     /// The sort key.
     pub order: AccountOrder,
     /// Sorts in descending order.
     pub is_descending: bool,
-    /// Position of the last account of the previous page. The list starts after it.
+    /// Exclusive pagination cursor, taken from the last account on the previous page.
     pub after: Option<Cursor>,
 }
 
-/// Accounts that are not in use.
+/// Criterion for selecting inactive accounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoginFilter {
-    /// Those without any login.
+    /// Accounts that have never logged in.
     Never,
-    /// Those that were created before this time, and have had no login and no logout since.
+    /// Accounts created before this time that have not logged in or out since.
     NotSince(Timestamp),
 }
 
-/// Sort key of a list of accounts.
+/// Sort key for an account list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AccountOrder {
     /// The localpart.
@@ -61,38 +62,38 @@ pub enum AccountOrder {
     Name,
     /// The creation time.
     Made,
-    /// The time of the last login. Accounts without a login come first.
+    /// The last login time. Accounts that have never logged in sort first.
     LastLogin,
 }
 
-/// A position in a list of accounts. Positions of one kind compare as the list is sorted.
+/// Pagination cursor for an account list. Cursors of the same variant compare in list order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cursor {
-    /// In a list sorted by name: the localpart.
+    /// The localpart, when sorting by name.
     Name(String),
-    /// In a list sorted by a time: the time (1970 for never) and the id.
+    /// The timestamp (Unix epoch for "never") and account ID, when sorting by time.
     Time(Timestamp, AccountId),
 }
 
-/// Length of a list of accounts.
+/// A capped count of matching accounts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AccountCount {
     /// Number of accounts, at most [`Accounts::COUNTED_MAX`].
     pub count: u64,
-    /// Whether there may be more.
+    /// Whether the true count may be higher.
     pub is_cut: bool,
 }
 
-/// The accounts among which a query looks.
+/// The subset of accounts that a query examines.
 struct Candidates {
-    /// Query for their ids.
+    /// Subquery that selects the candidates' IDs.
     ids: Part,
-    /// Whether it has more than [`Accounts::COUNTED_MAX`], which are left out.
+    /// Whether the subquery yields more than [`Accounts::COUNTED_MAX`] rows. The excess is ignored.
     is_cut: bool,
 }
 
 impl AccountFilter {
-    /// The position of an account in the list.
+    /// Returns the cursor that resumes the list after `account`.
     #[must_use]
     pub fn cursor(&self, account: &Account) -> Cursor {
         match self.order {
@@ -104,11 +105,13 @@ impl AccountFilter {
 }
 
 impl Accounts {
-    /// Maximum number of accounts that are counted or sorted for a list. No group has more members.
+    /// Maximum number of accounts that a list query counts or sorts. Large enough to cover any group.
     pub const COUNTED_MAX: u32 = 10_000;
 
-    /// Reads a page of at most `limit` accounts. A cursor that belongs to another sort key is ignored. If more than
-    /// [`Self::COUNTED_MAX`] names start with [`AccountFilter::text`], the list may lack some.
+    /// Reads a page of at most `limit` accounts.
+    ///
+    /// A cursor for a different sort key is ignored. The list may be incomplete if more than [`Self::COUNTED_MAX`]
+    /// names start with [`AccountFilter::text`].
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &AccountFilter, limit: u32) -> Result<Vec<Account>, StorageError> {
         let kind = self.db.kind();
@@ -134,7 +137,7 @@ impl Accounts {
         let candidates = self.candidates(&conditions).await?;
         let max = u64::from(Self::COUNTED_MAX);
         let is_cut = candidates.as_ref().is_some_and(|found| found.is_cut);
-        // By their last login, SQLite would first read all new accounts that have never logged in.
+        // With the last-login index, SQLite would first scan all recently created accounts that have never logged in.
         let is_inactive = matches!(filter.login, Some(LoginFilter::NotSince(_)));
         let index = if is_inactive {
             AccountOrder::Made.index(self.db.kind()).0
@@ -149,7 +152,8 @@ impl Accounts {
         })
     }
 
-    /// Number of accounts of a host. One above [`Self::COUNTED_MAX`] is that of the last [`Self::store_count`].
+    /// Returns the number of accounts on a host. Above [`Self::COUNTED_MAX`], returns the value last cached by
+    /// [`Self::store_count`].
     #[crate::boxed]
     pub async fn recent_count(&self, host: HostId) -> Result<u64, StorageError> {
         const STORED: &str = "SELECT accounts FROM account_counts WHERE host_id = ?";
@@ -163,7 +167,7 @@ impl Accounts {
         }
     }
 
-    /// Counts all accounts of a host for [`Self::recent_count`]. Returns their number.
+    /// Counts all accounts on a host, caching large counts for [`Self::recent_count`].
     #[crate::boxed]
     pub async fn store_count(&self, host: HostId) -> Result<u64, StorageError> {
         const STORE: Sql = Sql::differing(
@@ -181,7 +185,8 @@ impl Accounts {
         Ok(count)
     }
 
-    /// The accounts of the first filter that lets few pass. `None`: the query follows the index of the order.
+    /// Picks the candidates from the first selective filter. Returns `None` if the query should scan the sort index
+    /// instead.
     async fn candidates(&self, conditions: &[Condition]) -> Result<Option<Candidates>, StorageError> {
         let mut cut = None;
         for condition in conditions {
@@ -197,7 +202,7 @@ impl Accounts {
         Ok(cut)
     }
 
-    /// Counts the rows of a query up to [`Self::COUNTED_MAX`] + 1.
+    /// Counts a query's rows, stopping at [`Self::COUNTED_MAX`] + 1.
     async fn count_some(&self, query: Part) -> Result<u64, StorageError> {
         let end = Part::new(" LIMIT ?) counted", [i64::from(Self::COUNTED_MAX + 1).into()]);
         let rows = self
@@ -211,7 +216,8 @@ impl Accounts {
     }
 }
 
-/// The clauses `FROM` and `WHERE`. SQLite has no statistics, so `CROSS JOIN` and `index` tell it the way.
+/// Builds the `FROM` and `WHERE` clauses. SQLite has no planner statistics, so `CROSS JOIN` and `index` force the query
+/// plan.
 fn matching(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Part {
     let source = match candidates {
         Some(Candidates { ids, .. }) => Part::new(" FROM (SELECT DISTINCT found FROM (", [])
@@ -228,7 +234,7 @@ fn matching(host: HostId, candidates: Option<Candidates>, index: &str, condition
 }
 
 impl AccountOrder {
-    /// The clause that makes SQLite use the index of this order, and the sorted value.
+    /// Returns the index hint (SQLite only) and the sort expression for this order.
     fn index(self, kind: DatabaseKind) -> (&'static str, &'static str) {
         let (index, key) = match self {
             Self::Name => (" INDEXED BY sqlite_autoindex_accounts_1", "localpart"),
@@ -237,7 +243,7 @@ impl AccountOrder {
         };
         match (kind, self) {
             (DatabaseKind::Sqlite, _) => (index, key),
-            // The index of MySQL has the column, and NULL comes first there.
+            // MySQL indexes the plain column, where NULL already sorts first.
             (DatabaseKind::Mysql, Self::LastLogin) => ("", "last_login"),
             _ => ("", key),
         }

@@ -1,4 +1,4 @@
-//! The pages of the console do not read all accounts. The work is counted in steps of SQLite's virtual machine.
+//! Checks that admin console queries never scan all accounts. Cost is measured in SQLite virtual machine steps.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::{
@@ -10,11 +10,11 @@ use super::*;
 use crate::db::Connection;
 use crate::{GroupConfig, Options, RegistrationFilter, Storage};
 
-/// Steps between two calls of the counter.
+/// Virtual machine steps per call of the progress handler.
 const STEPS: i32 = 100;
 
-/// Adds the accounts with these numbers. Every second one has never logged in. Some of the first ones are locked, in
-/// a group, or from a source.
+/// Inserts accounts with IDs `from..=to`. Every other account has never logged in, and the first few are locked or
+/// linked to an authentication backend.
 async fn fill(storage: &Storage, host: HostId, [from, to]: [i64; 2]) {
     const ACCOUNTS: &str = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n WHERE i < ?) \
         INSERT INTO accounts (id, host_id, localpart, created_at, last_login, locked, in_directory) \
@@ -58,7 +58,7 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
     filters.into()
 }
 
-/// Reads what the pages read. Returns the steps of each read.
+/// Runs the admin console's queries and returns the cost of each.
 async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
     let (accounts, mut found) = (storage.accounts(), Vec::new());
     let mut note = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
@@ -72,7 +72,7 @@ async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &At
                 ..filter.clone()
             };
             for is_descending in [false, true] {
-                // The newest accounts do not pass this filter, and a list that begins with them has to read them.
+                // The newest accounts never match this filter, so a descending list has to scan past them.
                 if is_descending && matches!(filter.login, Some(LoginFilter::NotSince(_))) {
                     continue;
                 }
@@ -107,7 +107,7 @@ async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &At
         note(format!("{filter:?}"));
     }
     storage.files().usage(host).await.unwrap();
-    note("space of files".to_owned());
+    note("file usage".to_owned());
     storage
         .files()
         .list(host, &crate::FileFilter::default(), 51)
@@ -149,8 +149,8 @@ async fn the_work_for_a_page_does_not_grow_with_the_number_of_accounts() {
     let before = measure(&storage, host, group, &steps).await;
     fill(&storage, host, [25_001, 100_000]).await;
     let after = measure(&storage, host, group, &steps).await;
-    assert!(before[0].1 > 100, "steps are counted");
-    // A read of all accounts takes at least 750 units more.
+    assert!(before[0].1 > 100, "progress handler should count steps");
+    // A full scan would cost at least 750 more units.
     let grown: Vec<_> = before
         .iter()
         .zip(&after)

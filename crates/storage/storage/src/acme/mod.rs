@@ -1,5 +1,6 @@
-//! ACME (RFC 8555): accounts at certificate authorities, challenges, and in `orders` the state of the orders. Callers
-//! encrypt all keys before they are stored here.
+//! ACME (RFC 8555) state: CA accounts, HTTP challenges and orders.
+//!
+//! Callers encrypt all keys before storing them here.
 
 mod orders;
 
@@ -14,35 +15,35 @@ use crate::{Clock, StorageError};
 
 pub use orders::{AcmeFailure, AcmeOrder};
 
-/// Data for ordering certificates with ACME.
+/// Storage handle for ACME accounts, challenges and orders.
 #[derive(Clone)]
 pub struct Acme {
     db: Db,
     clock: Arc<dyn Clock>,
 }
 
-/// An account at a certificate authority. It starts with the agreement to the terms of service.
+/// An account with a CA. The record is created when an administrator accepts the terms of service.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AcmeAccount {
-    /// URL of the accepted terms of service; empty if the authority has none.
+    /// URL of the accepted terms of service, or empty if the CA has none.
     pub terms: String,
-    /// The administrator who accepted them.
+    /// The administrator who accepted the terms.
     pub agreed_by: String,
-    /// Time of the agreement.
+    /// When the terms were accepted.
     pub agreed_at: Timestamp,
-    /// The account's credentials, encrypted; `None` if the account is not created yet.
+    /// Encrypted account credentials, or `None` until the account is registered with the CA.
     pub sealed_credentials: Option<Vec<u8>>,
 }
 
 impl Acme {
-    /// Maximum number of open challenges. Authorities set far fewer.
+    /// Maximum number of pending challenges, far more than CAs issue in practice.
     const CHALLENGES_MAX: i64 = 1000;
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
     }
 
-    /// Reads the account at an authority, which is identified by its directory URL.
+    /// Reads the account for the CA with the given directory URL.
     #[crate::boxed]
     pub async fn account(&self, directory: &str) -> Result<Option<AcmeAccount>, StorageError> {
         const GET: &str =
@@ -58,10 +59,10 @@ impl Acme {
         }))
     }
 
-    /// Stores the agreement to an authority's terms. An existing account stays.
+    /// Records acceptance of a CA's terms of service, keeping any existing credentials.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address of the directory is too long.
+    /// [`StorageError::TooLarge`] if the directory URL is too long.
     #[crate::boxed]
     pub async fn agree(&self, directory: &str, terms: &str, by: &str) -> Result<(), StorageError> {
         const AGREE: Sql = Sql::differing(
@@ -73,7 +74,7 @@ impl Acme {
              agreed_at = VALUES(agreed_at)",
         );
         let directory = key(
-            StaticText("the address of a directory, in bytes,"),
+            StaticText("the directory URL, in bytes,"),
             directory,
             MAX_PART_BYTES,
         )?;
@@ -85,8 +86,9 @@ impl Acme {
         Ok(())
     }
 
-    /// Stores the account's credentials, or deletes them if the authority no longer knows the account. Returns `false`
-    /// if there is no agreement.
+    /// Stores the account's credentials. Pass `None` to clear them when the CA no longer recognizes the account.
+    ///
+    /// Returns `false` if the terms have not been accepted.
     #[crate::boxed]
     pub async fn keep_credentials(&self, directory: &str, sealed: Option<&[u8]>) -> Result<bool, StorageError> {
         const KEEP: &str = "UPDATE acme_accounts SET sealed_credentials = ? WHERE directory = ?";
@@ -102,7 +104,7 @@ impl Acme {
         rows.iter().map(|row| Ok((row.text(0)?, row.bytes(1)?))).collect()
     }
 
-    /// Number of encrypted values: account credentials and keys of stored certificates.
+    /// Counts the encrypted account credentials and certificate private keys.
     #[crate::boxed]
     pub async fn count_sealed(&self) -> Result<i64, StorageError> {
         const COUNT: &str = "SELECT (SELECT COUNT(*) FROM acme_accounts WHERE sealed_credentials IS NOT NULL) + \
@@ -111,14 +113,14 @@ impl Acme {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Stores the response to an HTTP challenge (RFC 8555 §8.3) for `lasts`. All nodes can then answer it.
+    /// Stores an HTTP challenge response (RFC 8555 §8.3) so that any node can serve it until it expires.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the token is too long, or 1,000 challenges are open.
+    /// [`StorageError::TooLarge`] if the token is too long or 1,000 challenges are already pending.
     #[crate::boxed]
     pub async fn put_challenge(&self, token: &str, answer: &str, lasts: Duration) -> Result<(), StorageError> {
         const TOKEN_BYTES: usize = 255;
-        let token = key(StaticText("a challenge's token, in bytes,"), token, TOKEN_BYTES)?;
+        let token = key(StaticText("the challenge token, in bytes,"), token, TOKEN_BYTES)?;
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.execute("DELETE FROM acme_challenges WHERE expires_at <= ?", args![now])
@@ -140,7 +142,7 @@ impl Acme {
         tx.commit().await
     }
 
-    /// Reads the response to a challenge; `None` if it does not exist or has expired.
+    /// Reads a challenge response. Returns `None` if the token is unknown or has expired.
     #[crate::boxed]
     pub async fn challenge(&self, token: &str) -> Result<Option<String>, StorageError> {
         const GET: &str = "SELECT answer FROM acme_challenges WHERE token = ? AND expires_at > ?";
@@ -148,7 +150,7 @@ impl Acme {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Deletes a challenge.
+    /// Deletes a challenge, if it exists.
     #[crate::boxed]
     pub async fn end_challenge(&self, token: &str) -> Result<(), StorageError> {
         const END: &str = "DELETE FROM acme_challenges WHERE token = ?";

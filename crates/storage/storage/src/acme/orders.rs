@@ -1,4 +1,7 @@
-//! State of the certificate order of each host. A claim ensures that only one node works on an order.
+//! Per-host certificate order state.
+//!
+//! A node claims an order before working on it. Each order has at most one claim, and only its holder can record a
+//! result.
 
 use jiff::Timestamp;
 use std::time::Duration;
@@ -8,20 +11,20 @@ use crate::certificates::{self, announce_change};
 use crate::db::{Row, Sql, args, timed};
 use crate::{CertificateOrigin, HostId, StorageError};
 
-/// State of the order for a host.
+/// State of a host's certificate order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeOrder {
-    /// The host.
+    /// The host that the certificate is for.
     pub host: HostId,
     /// Number of failures since the last success.
     pub failures: u32,
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
-    /// Reason of the last failure.
+    /// Error message from the last failure.
     pub why: Option<String>,
     /// Time of the next attempt.
     pub next_at: Timestamp,
-    /// Earliest time that the authority allows. It applies even to an order requested by an administrator.
+    /// Earliest retry that the CA allows. Applies even to orders requested by an administrator.
     pub held_until: Timestamp,
     /// Time at which an administrator requested an order.
     pub requested_at: Option<Timestamp>,
@@ -29,14 +32,14 @@ pub struct AcmeOrder {
     pub is_claimed: bool,
 }
 
-/// A failed order.
+/// A failed order attempt and its retry schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeFailure<'a> {
-    /// The reason.
+    /// The error message.
     pub why: &'a str,
     /// Time of the next attempt.
     pub next_at: Timestamp,
-    /// Earliest time that the authority allows, even for an order requested by an administrator.
+    /// Earliest retry that the CA allows. Applies even to orders requested by an administrator.
     pub held_until: Timestamp,
 }
 
@@ -69,8 +72,9 @@ impl Acme {
         Ok(())
     }
 
-    /// Claims the order of a host for `lasts_millis` of the database's clock. Returns `false` if another claim is
-    /// valid. `claim` is a unique text.
+    /// Claims a host's order for the given duration, measured on the database clock. `claim` must be a unique token.
+    ///
+    /// Returns `false` if an unexpired claim already exists.
     #[crate::boxed]
     pub async fn claim(&self, host: HostId, claim: &str, lasts: Duration) -> Result<bool, StorageError> {
         let lasts_millis = i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX);
@@ -80,7 +84,7 @@ impl Acme {
         Ok(self.db.execute(CLAIM, args![claim, lasts_millis, host.get()]).await? > 0)
     }
 
-    /// Releases a claim without a result.
+    /// Releases a claim without recording a result.
     #[crate::boxed]
     pub async fn give_up(&self, host: HostId, claim: &str) -> Result<(), StorageError> {
         const GIVE_UP: &str = "UPDATE acme_orders SET claim = '', claimed_until = 0 WHERE host_id = ? AND claim = ?";

@@ -1,7 +1,7 @@
-//! Columns of the tables, and the form of their values in a copy.
+//! Column metadata and the JSON encoding of snapshot values.
 //!
-//! Numbers and texts are JSON numbers and strings. Bytes are a string if they are UTF-8, such as XML. Otherwise they
-//! are an object with the bytes in base64.
+//! Integers and text map to JSON numbers and strings. A blob is encoded as a string if it is valid UTF-8 (XML, for
+//! example) and as `{"base64": …}` otherwise.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,19 +11,19 @@ use crate::db::{Row, Value, args};
 use crate::tables::{Content, TABLES, Table};
 use crate::{Secrets, StorageError, migrate};
 
-/// A table with its columns in some schema version.
+/// A table's columns in a particular schema version.
 pub(super) struct TableColumns {
     pub(super) table: &'static Table,
-    /// Names, separated by commas.
+    /// Comma-separated column names.
     pub(super) names: String,
     pub(super) kinds: Vec<ColumnKind>,
-    /// Column in which the database numbers the rows.
+    /// The auto-increment primary key, if any.
     pub(super) number: Option<NumberColumn>,
-    /// Column that refers to the number of another row in the same table.
+    /// A foreign key to another row in the same table, if any.
     pub(super) reference: Option<NumberColumn>,
 }
 
-/// A column with numbers of rows.
+/// A column that holds row IDs.
 pub(super) struct NumberColumn {
     pub(super) name: String,
     position: usize,
@@ -36,7 +36,7 @@ pub(super) enum ColumnKind {
     Bytes,
 }
 
-/// A value from a copy.
+/// A value decoded from a snapshot. `None` represents NULL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ColumnValue {
     Number(Option<i64>),
@@ -44,7 +44,7 @@ pub(super) enum ColumnValue {
     Bytes(Option<Vec<u8>>),
 }
 
-/// Reads the columns of all tables of a schema version.
+/// Returns each table's columns at a schema version, by inspecting an empty SQLite database migrated to that version.
 pub(super) async fn of_version(version: i64) -> Result<Vec<TableColumns>, StorageError> {
     const COLUMNS: &str = "SELECT name, type FROM pragma_table_info(?) ORDER BY cid";
     const NUMBER: &str = "SELECT c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c \
@@ -96,7 +96,7 @@ impl Secrets {
 }
 
 impl NumberColumn {
-    /// Finds the column that `row` names among all columns of its table.
+    /// Looks up the column named by `row` in `names`.
     fn find(row: Option<&Row>, names: &[String]) -> Result<Option<Self>, StorageError> {
         let Some(row) = row else { return Ok(None) };
         let name = row.text(0)?;
@@ -106,12 +106,12 @@ impl NumberColumn {
 }
 
 impl TableColumns {
-    /// Position of a column in the rows.
+    /// Returns the index of `column` within a row.
     pub(super) fn position(&self, column: &str) -> Option<usize> {
         self.names.split(", ").position(|name| name == column)
     }
 
-    /// Adds a row to `lines`.
+    /// Appends `row` to `lines` as one line of JSON.
     pub(super) fn write(&self, row: &Row, lines: &mut Vec<u8>) -> Result<(), StorageError> {
         let values = self
             .kinds
@@ -124,7 +124,7 @@ impl TableColumns {
         Ok(())
     }
 
-    /// Reads a row from its line; `None` if it does not fit the columns.
+    /// Decodes one line. Returns `None` if it does not match the table's columns.
     pub(super) fn read(&self, line: &[u8]) -> Option<Vec<ColumnValue>> {
         let values: Vec<Json> = serde_json::from_slice(line).ok()?;
         if values.len() != self.kinds.len() {
@@ -134,7 +134,7 @@ impl TableColumns {
         values.map(|(kind, value)| kind.read(value)).collect()
     }
 
-    /// Replaces a reference to another row of the table by NULL. Returns the numbers of both rows.
+    /// Sets the row's self-referencing foreign key to NULL, and returns the row's ID and the ID that it referenced.
     pub(super) fn take_reference(&self, row: &mut [ColumnValue]) -> Option<(i64, i64)> {
         let number = match row[self.number.as_ref()?.position] {
             ColumnValue::Number(number) => number?,
@@ -148,14 +148,14 @@ impl TableColumns {
 }
 
 impl ColumnKind {
-    /// Kind of a column, by its type in SQLite's tables. SQLite returns its own types in upper case, and others as they
-    /// were declared.
+    /// Parses an SQLite column type. Ignores case, because SQLite reports built-in types in uppercase and others as
+    /// declared.
     fn of(declared: &str) -> Result<Self, StorageError> {
         match declared.to_ascii_lowercase().as_str() {
             "integer" | "bigint" => Ok(Self::Number),
             "text" => Ok(Self::Text),
             "blob" => Ok(Self::Bytes),
-            _ => Err(StorageError::corrupt(format!("{declared:?} is not a type of a column"))),
+            _ => Err(StorageError::corrupt(format!("unknown column type {declared:?}"))),
         }
     }
 
@@ -192,7 +192,7 @@ fn write_bytes(bytes: Vec<u8>) -> Json {
 }
 
 impl ColumnValue {
-    /// The parameter of a statement.
+    /// Borrows the value as a bind parameter.
     pub(super) fn as_parameter(&self) -> Value<'_> {
         match self {
             Self::Number(number) => Value::Int(*number),
@@ -201,7 +201,7 @@ impl ColumnValue {
         }
     }
 
-    /// Size in a statement.
+    /// Returns the value's size in bytes when bound to a statement.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Number(_) => 8,
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(
             tables.len(),
             TABLES.len() - 2,
-            "all but the indexes of words and of names"
+            "expected every table except the word and name indexes"
         );
         let accounts = tables.iter().find(|table| table.table.name == "accounts").unwrap();
         assert!(accounts.names.starts_with("id, host_id, localpart, "));

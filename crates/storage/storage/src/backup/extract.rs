@@ -1,5 +1,7 @@
-//! The part of a copy that concerns one account or room, in a database of its own. That database is upgraded like any
-//! other, so the copy may be of an earlier version. It stays small, because the messages of others are left out.
+//! Extracts one account or room from a snapshot into a scratch database.
+//!
+//! The scratch database is migrated like any other, so the snapshot may have an older schema version. Skipping all
+//! other owners' messages keeps it small.
 
 use std::collections::HashSet;
 
@@ -13,29 +15,30 @@ use crate::{AccountId, LogOwner, Options};
 pub enum ExtractOf {
     /// An account.
     Account {
-        /// Domain of its host.
+        /// Domain of the account's host.
         host: String,
-        /// Its localpart.
+        /// Localpart of the account's JID.
         localpart: String,
     },
     /// A room.
     Room {
-        /// Domain of its host.
+        /// Domain of the room's host.
         host: String,
-        /// As [`RoomService::subdomain`](crate::RoomService::subdomain).
+        /// See [`RoomService::subdomain`](crate::RoomService::subdomain).
         subdomain: String,
-        /// Its localpart.
+        /// Localpart of the room's JID.
         localpart: String,
     },
 }
 
-/// Fills a new database with the rows that the restore of one account or room needs.
+/// Populates a scratch database with the rows needed to restore one account or room.
 pub struct Extract {
     restore: Restore,
     found: Found,
 }
 
-/// IDs that earlier tables have shown. A table comes after those that it refers to.
+/// Selects the subject's rows using IDs collected from earlier tables. This works because a snapshot lists each table
+/// after the tables it references.
 struct Found {
     subject: ExtractOf,
     host: Option<i64>,
@@ -45,15 +48,15 @@ struct Found {
     files: HashSet<String>,
 }
 
-/// A row whose values are found by the names of their columns.
+/// A row whose values are accessed by column name.
 #[derive(Clone, Copy)]
 struct Named<'a>(&'a TableColumns, &'a [ColumnValue]);
 
 impl Extract {
-    /// Prepares a new database.
+    /// Initializes the scratch database.
     ///
     /// # Errors
-    /// [`RestoreError::TooNew`] if the copy is from a newer program.
+    /// [`RestoreError::TooNew`] if the snapshot is from a newer version of Hearth.
     #[crate::boxed]
     pub async fn begin(options: &Options, info: &SnapshotInfo, subject: ExtractOf) -> Result<Self, RestoreError> {
         Ok(Self {
@@ -69,7 +72,7 @@ impl Extract {
         })
     }
 
-    /// Adds those of these rows that are needed. The tables must come in the order of the copy.
+    /// Inserts the rows in `lines` that the subject needs. Tables must be added in snapshot order.
     #[crate::boxed]
     pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
         let Self { restore, found } = self;
@@ -78,7 +81,7 @@ impl Extract {
             .await
     }
 
-    /// Commits all rows, and upgrades older tables.
+    /// Commits all rows and migrates the schema to the current version.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), RestoreError> {
         self.restore.finish().await
@@ -86,7 +89,7 @@ impl Extract {
 }
 
 impl Found {
-    /// Notes the IDs in a row. Returns whether it is needed.
+    /// Returns whether `row` is needed, and records any IDs that later tables may reference.
     fn take(&mut self, row: Named<'_>) -> bool {
         let is_of = |column: &str, id: Option<i64>| id.is_some() && row.number(column) == id;
         let is_own = is_of("account_id", self.account);

@@ -1,15 +1,13 @@
-//! Copies of all tables, for backups and for a move to another kind of database.
+//! Logical database snapshots, for backups and for migrating between database engines.
 //!
-//! A copy has a line of JSON for each row: an array with the values of the columns. It does not depend on the kind of
-//! the database. Tables with the state of running servers are not part of it, see `tables`.
+//! The format is engine-independent: each row is one line holding a JSON array of column values. Tables with the nodes'
+//! runtime state are excluded (see `tables`).
 //!
-//! | topic | module |
-//! |---|---|
-//! | copy of the tables at one moment, while servers run | `snapshot` |
-//! | filling a database with such a copy | `restore` |
-//! | the part of a copy that concerns one account or room | `extract`; its way back into the database: `put_back` |
-//! | list of backups, and of restores | `records` |
-//! | columns, and the form of their values | `columns` |
+//! - `snapshot` takes a point-in-time snapshot while nodes are running.
+//! - `restore` loads a snapshot into a database.
+//! - `extract` isolates one account or room from a snapshot, and `put_back` copies it into the live database.
+//! - `records` keeps the backup and restore history.
+//! - `columns` handles column metadata and value encoding.
 
 mod columns;
 mod extract;
@@ -27,12 +25,12 @@ pub use records::{BackupRecord, RestoreRecord, RestoreReport};
 pub use restore::{Restore, RestoreError};
 pub use snapshot::{Backups, Snapshot, TablePart};
 
-/// Facts about a copy that a restore needs before the rows.
+/// Snapshot metadata that a restore needs before loading any rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotInfo {
-    /// Version of the tables.
+    /// Schema version of the source database.
     pub schema_version: i64,
-    /// The last id of each table that numbers its rows. Ids of deleted rows are not given again, so it may be greater
-    /// than all ids in the copy.
+    /// Last ID allocated in each auto-increment table. May exceed every ID in the snapshot, because IDs of deleted rows
+    /// are never reused.
     pub last_ids: BTreeMap<String, i64>,
 }

@@ -1,4 +1,5 @@
-//! Statements that only the restore of one account or room needs. Most of its data takes the usual ways.
+//! Queries specific to restoring a single account or room. Most of the data is restored through the regular storage
+//! APIs.
 
 use futures_util::TryStreamExt;
 use jiff::Timestamp;
@@ -8,7 +9,7 @@ use super::{Backups, restore::insert};
 use crate::db::{Access, LongTransaction, args};
 use crate::{AccountId, FilePlace, RoomNumber, StorageError, StoredFile, migrate};
 
-/// Tables whose rows refer to nothing but their account, so that they can be copied as they are.
+/// Tables that reference nothing but the owning account, so their rows can be copied verbatim.
 pub(super) const ACCOUNT_TABLES: [&str; 7] = [
     "correspondents",
     "account_stranger_policies",
@@ -20,8 +21,8 @@ pub(super) const ACCOUNT_TABLES: [&str; 7] = [
 ];
 
 impl Backups {
-    /// Gives a new account the times of creation and last login, and the preferences that the account `old` has in an
-    /// [extract](super::Extract): for its archive and for strangers, with the messages that it holds.
+    /// Copies data from `old` in an [extract](super::Extract) to the newly created `account`: its creation and last
+    /// login times, archiving preferences, stranger policy and held messages.
     #[crate::boxed]
     pub async fn put_back_preferences(
         &self,
@@ -40,6 +41,7 @@ impl Backups {
                 args![old.created_at, old.last_login, old.last_logout, account],
             )
             .await?;
+
         for table in &tables {
             let (names, name, id) = (&table.names, table.table.name, old.id.get());
             let mut rows = source.stream(format!("SELECT {names} FROM {name} WHERE account_id = {id}"));
@@ -47,7 +49,7 @@ impl Backups {
                 let mut line = Vec::new();
                 table.write(&row, &mut line)?;
                 let read = table.read(&line).zip(table.position("account_id"));
-                let (mut row, owner) = read.ok_or_else(|| StorageError::corrupt("a row does not fit its table"))?;
+                let (mut row, owner) = read.ok_or_else(|| StorageError::corrupt("row does not match the table's columns"))?;
                 row[owner] = ColumnValue::Number(Some(account.get()));
                 insert(&mut target, table, &[row]).await?;
             }
@@ -56,15 +58,15 @@ impl Backups {
         target.commit().await
     }
 
-    /// Gives a new room the creation time that it has in a backup.
+    /// Sets a restored room's creation time to the value from the backup.
     #[crate::boxed]
     pub async fn put_back_room_creation(&self, room: RoomNumber, at: Timestamp) -> Result<(), StorageError> {
         const DATE: &str = "UPDATE rooms SET created_at = ? WHERE id = ?";
         self.db.execute(DATE, args![at, room.get()]).await.map(drop)
     }
 
-    /// Reads the rooms with which a bare JID has an affiliation: the domain of the host, and the key of the room (see
-    /// [`RoomService::split_key`](crate::RoomService::split_key)). At most 10,000.
+    /// Lists up to 10,000 rooms that a bare JID is affiliated with, as pairs of host domain and room key (see
+    /// [`RoomService::split_key`](crate::RoomService::split_key)).
     #[crate::boxed]
     pub async fn affiliated_rooms(&self, jid: &str) -> Result<Vec<(String, String)>, StorageError> {
         const ROOMS: &str = "SELECT h.domain, r.name FROM room_affiliations a JOIN rooms r ON r.id = a.room_id \
@@ -74,15 +76,15 @@ impl Backups {
         rows.iter().map(|row| Ok((row.text(0)?, row.text(1)?))).collect()
     }
 
-    /// Gives an account the file of a deleted account, if its content was not deleted yet. Returns `false` otherwise.
+    /// Reassigns a deleted account's file to `account`. Returns `false` if the content has already been deleted.
     #[crate::boxed]
     pub async fn reclaim_file(&self, account: AccountId, id: &str) -> Result<bool, StorageError> {
         const RECLAIM: &str = "UPDATE files SET account_id = ? WHERE id = ? AND account_id IS NULL AND is_complete = 1";
         Ok(self.db.execute(RECLAIM, args![account, id]).await? > 0)
     }
 
-    /// Like [`Files::begin`](crate::Files::begin), for a file of a backup: it keeps its times, and needs no quota. It
-    /// replaces an incomplete file with its id.
+    /// Like [`Files::begin`](crate::Files::begin), but for a file from a backup: preserves its timestamps, bypasses
+    /// quotas and replaces any incomplete file with the same ID.
     #[crate::boxed]
     pub async fn begin_file(
         &self,

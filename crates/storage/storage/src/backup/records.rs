@@ -1,4 +1,4 @@
-//! The list of backups, and of restores of single accounts and rooms. All servers see the same.
+//! History of backups and of single-account or single-room restores, shared by all nodes.
 
 use i18n::Text;
 use jiff::Timestamp;
@@ -8,52 +8,52 @@ use super::Backups;
 use crate::StorageError;
 use crate::db::{Row, args};
 
-/// A backup, or an attempt to make one.
+/// A completed, running or failed backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackupRecord {
-    /// Name of the file, at most 64 bytes.
+    /// File name, at most 64 bytes.
     pub name: String,
-    /// Time of its data.
+    /// The point in time that the backup captures.
     pub started_at: Timestamp,
-    /// Name of the server that made it.
+    /// Name of the node that took the backup.
     pub server: String,
-    /// A directory, or `s3://` and a bucket.
+    /// A directory path or an `s3://` bucket URL.
     pub place: String,
-    /// Whether the schedule has started it, and not an administrator.
+    /// Whether the backup was started by the schedule rather than by an administrator.
     pub is_scheduled: bool,
-    /// Whether it has the uploaded files.
+    /// Whether the backup includes uploaded files.
     pub has_files: bool,
-    /// Size; `None` until the file is complete.
+    /// File size, or `None` until the file is complete.
     pub bytes: Option<u64>,
-    /// Last time at which it was read back and found undamaged.
+    /// When the file was last read back and verified.
     pub checked_at: Option<Timestamp>,
-    /// Reason why it was not made, or cannot be read.
+    /// Error from creating or reading the backup.
     pub failure: Option<Text>,
-    /// A server works on it until this time, unless it renews that.
+    /// Expiry of the renewable lease held by the node that is working on the backup.
     pub busy_until: Option<Timestamp>,
 }
 
 /// A restore of one account or room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreRecord {
-    /// Its start, which also identifies it.
+    /// Start time, which doubles as the record's key.
     pub started_at: Timestamp,
     /// Name of the backup.
     pub backup: String,
-    /// Address of the account or room.
+    /// JID of the account or room.
     pub address: String,
-    /// `None` until its end.
+    /// `None` until the restore finishes.
     pub outcome: Option<Result<RestoreReport, Text>>,
-    /// Without an outcome, it was interrupted after this time.
+    /// Lease expiry. A restore that still has no outcome after this time was interrupted.
     pub busy_until: Timestamp,
 }
 
-/// Result of a restore. Stored: append, never reorder.
+/// Result of a successful restore. Persisted with postcard, so fields may be appended but never reordered.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreReport {
-    /// What came back.
+    /// Summary of the restored data.
     pub summary: Text,
-    /// What was left out, or is different now.
+    /// Notes on data that was skipped or differs from the backup.
     pub notes: Vec<Text>,
 }
 
@@ -68,10 +68,10 @@ macro_rules! select {
 }
 
 impl Backups {
-    /// Number of restores that stay in their list.
+    /// Number of restores kept in the history.
     pub const RESTORES_KEPT: i64 = 10;
 
-    /// Reads the backups, the newest first. The limit is above all that the settings can keep.
+    /// Lists backups, newest first. The query's row limit exceeds any configurable retention.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<BackupRecord>, StorageError> {
         const LIST: &str = select!("ORDER BY started_at DESC, name DESC LIMIT 5000");
@@ -79,14 +79,14 @@ impl Backups {
         rows.iter().map(BackupRecord::read).collect()
     }
 
-    /// Finds a backup.
+    /// Finds a backup by file name.
     #[crate::boxed]
     pub async fn get(&self, name: &str) -> Result<Option<BackupRecord>, StorageError> {
         let row = self.db.row(select!("WHERE name = ?"), args![name]).await?;
         row.as_ref().map(BackupRecord::read).transpose()
     }
 
-    /// Adds a backup. Returns `false` if its name is taken.
+    /// Adds a backup record. Returns `false` if the name is taken.
     #[crate::boxed]
     pub async fn add(&self, record: &BackupRecord) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO backups (started_at, server, place, is_scheduled, has_files, bytes, checked_at, \
@@ -97,7 +97,7 @@ impl Backups {
         }
     }
 
-    /// Replaces the backup of the same name, if it is still in the list.
+    /// Overwrites the record with the same name, if it still exists.
     #[crate::boxed]
     pub async fn update(&self, record: &BackupRecord) -> Result<(), StorageError> {
         const UPDATE: &str = "UPDATE backups SET started_at = ?, server = ?, place = ?, is_scheduled = ?, has_files = ?, \
@@ -122,21 +122,21 @@ impl Backups {
         self.db.execute(sql, values).await.map(drop)
     }
 
-    /// Renews [`BackupRecord::busy_until`], unless the work has ended.
+    /// Renews [`BackupRecord::busy_until`], unless the work has already finished.
     #[crate::boxed]
     pub async fn renew(&self, name: &str, until: Timestamp) -> Result<(), StorageError> {
         const RENEW: &str = "UPDATE backups SET busy_until = ? WHERE name = ? AND busy_until IS NOT NULL";
         self.db.execute(RENEW, args![until, name]).await.map(drop)
     }
 
-    /// Removes a backup from the list.
+    /// Deletes a backup's record, but not its file.
     #[crate::boxed]
     pub async fn remove(&self, name: &str) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM backups WHERE name = ?";
         self.db.execute(REMOVE, args![name]).await.map(drop)
     }
 
-    /// Reads the last restores, the newest first.
+    /// Lists recent restores, newest first.
     #[crate::boxed]
     pub async fn restores(&self) -> Result<Vec<RestoreRecord>, StorageError> {
         const LIST: &str = "SELECT started_at, backup_name, address, outcome, busy_until FROM backup_restores \
@@ -154,7 +154,7 @@ impl Backups {
         rows.iter().map(read).collect()
     }
 
-    /// Adds a restore that has no outcome yet, and forgets the oldest ones.
+    /// Records the start of a restore and prunes the oldest records.
     #[crate::boxed]
     pub async fn add_restore(&self, record: &RestoreRecord) -> Result<(), StorageError> {
         const ADD: &str =
@@ -211,14 +211,14 @@ impl BackupRecord {
     }
 }
 
-/// Unlike JSON, this form of a message can be translated later.
+/// Encodes with postcard, which unlike JSON keeps a `Text` translatable after it is read back.
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("memory takes every message")
+    postcard::to_allocvec(value).expect("serializing to a Vec cannot fail")
 }
 
 fn decode<T: DeserializeOwned>(row: &Row, column: usize) -> Result<Option<T>, StorageError> {
     let decoded = row.maybe_bytes(column)?.map(|bytes| postcard::from_bytes(&bytes));
     decoded
         .transpose()
-        .map_err(|_| StorageError::corrupt("a note in the list of backups cannot be read"))
+        .map_err(|_| StorageError::corrupt("failed to decode a message in the backup history"))
 }

@@ -1,4 +1,4 @@
-//! Fills a database with a copy of all tables. No server may run on it.
+//! Loads a full snapshot into a database. No node may be running on that database.
 
 use std::collections::BTreeMap;
 
@@ -12,111 +12,115 @@ use crate::grants::Leavers;
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
-/// Rows in a statement.
+/// Maximum rows per `INSERT`.
 const ROWS_MAX: usize = 100;
-/// Parameters in a statement: SQLite allows 32,766.
+/// Maximum bind parameters per statement. SQLite allows 32,766.
 const PARAMETERS_MAX: usize = 2_000;
-/// Bytes after which a statement gets no further row. MariaDB allows 16 MiB.
+/// Size at which a pending `INSERT` is flushed. MariaDB allows 16 MiB per statement.
 const STATEMENT_BYTES: usize = 1024 * 1024;
 
-/// Time that MySQL waits for transactions of other programs on a table, in seconds. By default, it waits for a day or a
-/// year.
+/// Time that MySQL waits for other clients' transactions to release a table. The default is a day or even a year.
 const TABLE_TIMEOUT_SECS: u32 = 10;
 
-/// A restore in progress. Nothing changes before [`Restore::finish`].
+/// A restore in progress. No data changes until [`Restore::finish`].
 pub struct Restore {
     db: Db,
     tx: LongTransaction,
     tables: Vec<TableColumns>,
-    /// References between rows of the same table: numbers of both rows, by table. They are set at the end, because a row
-    /// can refer to a later one.
+    /// Deferred self-references per table, as `(row ID, referenced ID)`. Applied last, because a row may reference one
+    /// that is inserted later.
     references: BTreeMap<&'static str, Vec<(i64, i64)>>,
-    /// Names of the counters that the database had. An older copy may lack some.
+    /// Counters that existed before the restore. An older snapshot may lack some of them.
     counters: Vec<String>,
     leavers: Leavers,
-    /// Schema version of the tables before the restore.
+    /// The database's schema version before the restore.
     found: i64,
     info: SnapshotInfo,
     now: Timestamp,
 }
 
-/// Reason why a copy cannot be restored.
+/// An error restoring a snapshot.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RestoreError {
-    /// The database has accounts, and may not be replaced.
-    #[error("the database has data already; accounts: {0}")]
+    /// The database contains this many accounts, and `replace` was not set.
+    #[error("the database is not empty (accounts: {0})")]
     NotEmpty(i64),
-    /// A server uses the database.
-    #[error("a server runs on this database, or was killed a few seconds ago: {0}. Stop all its servers first")]
+    /// The named node is using the database.
+    #[error("a node is running on this database, or was killed a few seconds ago: {0}. Stop all nodes first")]
     ServerRuns(String),
-    /// Other programs use the tables: their users and addresses.
+    /// Other database clients are using the tables. Contains their usernames and socket addresses.
     #[error(
-        "other programs have open transactions on this database, or have just had some: {0}. End these programs, and try \
+        "other clients have, or recently had, open transactions on this database: {0}. Stop these clients and try \
          again"
     )]
     InUse(String),
-    /// The copy is from a newer version of the program.
+    /// The snapshot is from a newer version of Hearth.
     #[error(
-        "the backup has schema version {found}, and this program knows versions up to {known}: use a newer program"
+        "the backup has schema version {found}, but this binary only supports versions up to {known}: upgrade \
+         Hearth"
     )]
     TooNew {
-        /// Version of the copy.
+        /// The snapshot's schema version.
         found: i64,
-        /// The newest version that this program supports.
+        /// The newest schema version that this binary supports.
         known: i64,
     },
-    /// The tables of the database have changed too much since the copy.
+    /// The database's schema has changed too much to accept the snapshot's rows.
     #[error(
-        "the database has newer tables (version {0}) than the backup: restore it into a new database, whose tables are \
-         then upgraded"
+        "the database has a newer schema (version {0}) than the backup: restore into a new database, which will \
+         then be migrated"
     )]
     TooOld(i64),
-    /// A row of this table does not fit its columns, or there is no such table.
+    /// The named table does not exist, or a row does not match its columns.
     #[error(
-        "the backup is damaged, or from a development version before Hearth 0.1.0: a row does not fit the table {0:?}"
+        "the backup is corrupt or from a development version before Hearth 0.1.0: invalid row for table {0:?}"
     )]
     BadRow(String),
-    /// The database failed, or refuses a row.
+    /// The database failed or rejected a row.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
 impl Restore {
-    /// Prepares the database for the rows of a copy. Creates missing tables. With `replace`, the database may have
-    /// accounts; all its data is deleted.
+    /// Prepares the database to receive a snapshot, creating any missing tables. If `replace` is set, the database may
+    /// already contain accounts, and all its data is deleted.
     ///
     /// # Errors
-    /// [`RestoreError::ServerRuns`] if a server uses the database. [`RestoreError::NotEmpty`] if it has accounts and
-    /// `replace` is not set.
+    /// [`RestoreError::ServerRuns`] if a node is using the database, or [`RestoreError::NotEmpty`] if it contains
+    /// accounts and `replace` is not set.
     #[crate::boxed]
     pub async fn begin(options: &Options, info: &SnapshotInfo, replace: bool) -> Result<Self, RestoreError> {
         let (version, known) = (info.schema_version, migrate::newest_version());
         if version > known {
             return Err(RestoreError::TooNew { found: version, known });
         }
+
         let (mut db, now) = (Db::connect(options).await?, options.clock.now());
         let found = migrate::inspect(&db).await?.found;
         if found > version && !migrate::takes_rows_of(found, version) {
             return Err(RestoreError::TooOld(found));
         }
-        // Newer tables may take the backup's rows and still reject the program that made it.
+        // A newer schema may accept the backup's rows yet reject the Hearth version that wrote them.
         if found <= version {
             migrate::run_until(&db, version, now).await?;
         }
         check_unused(&db, replace).await?;
+
         let leavers = Leavers::read(&db, found, now).await?;
         let tables = columns::of_version(version).await?;
         let counters = db.rows("SELECT name FROM counters", args![]).await?;
         let counters = counters.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
         if db.kind() == DatabaseKind::Mysql {
-            // New connections: there is only one, so all others that the database knows belong to other programs.
+            // Reconnect so that we hold exactly one connection. Any other in the process list then belongs to another
+            // client.
             db.close().await;
             db = Db::connect(options).await?;
             set_next_ids(&db, last_ids(&tables, info)).await?;
         }
+
         let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
         migrate::exclude_starts(&mut tx, db.kind()).await?;
-        // The servers make the full-text index again.
+        // The nodes will rebuild the full-text index.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
         for table in columns::of_version(found.max(version)).await?.iter().rev() {
             if table.table.content != Content::Volatile {
@@ -136,13 +140,13 @@ impl Restore {
         })
     }
 
-    /// Adds rows of a table, one in each line. The tables must come in the order of the copy.
+    /// Inserts rows into `table`, one per line. Tables must be added in snapshot order.
     #[crate::boxed]
     pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
         self.add_some(table, lines, |_, _| true).await
     }
 
-    /// Like [`Restore::add`], for the rows that `is_wanted` accepts.
+    /// Like [`Restore::add`], but inserts only the rows that `is_wanted` accepts.
     pub(super) async fn add_some(
         &mut self,
         table: &str,
@@ -153,6 +157,7 @@ impl Restore {
         let mut known = self.tables.iter();
         let table = known.find(|known| known.table.name == table && known.table.content != Content::Volatile);
         let table = table.ok_or_else(bad_row)?;
+
         let rows_max = (PARAMETERS_MAX / table.kinds.len()).clamp(1, ROWS_MAX);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -176,7 +181,8 @@ impl Restore {
         Ok(insert(&mut self.tx, table, &rows).await?)
     }
 
-    /// Commits all rows, and upgrades older tables. Accounts that were locked or deleted before the restore are locked.
+    /// Commits all rows and migrates the schema to the current version. Accounts that were locked or deleted before the
+    /// restore end up locked.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), RestoreError> {
         let Self {
@@ -195,6 +201,7 @@ impl Restore {
                 set_references(&mut tx, table, references).await?;
             }
         }
+
         for (table, column, last) in last_ids(&tables, &info) {
             match db.kind() {
                 DatabaseKind::Sqlite => {
@@ -207,10 +214,11 @@ impl Restore {
                     let set = format!("SELECT setval(pg_get_serial_sequence('{table}', '{column}'), ?)");
                     tx.execute(set, args![last]).await?;
                 }
-                // Done before the transaction.
+                // Already handled by `set_next_ids`, before the transaction.
                 DatabaseKind::Mysql => {}
             }
         }
+
         for name in &counters {
             let add = "INSERT INTO counters (name, value) SELECT ?, 0 FROM (SELECT 1) one \
                        WHERE NOT EXISTS (SELECT 1 FROM counters WHERE name = ?)";
@@ -223,6 +231,7 @@ impl Restore {
             tx.execute_script(backfill).await?;
         }
         tx.commit().await?;
+
         migrate::run(&db, now).await?;
         leavers.lock(&db).await?;
         db.end_epoch().await?;
@@ -231,8 +240,9 @@ impl Restore {
     }
 }
 
-/// Sets the next id of each table in MySQL. In a transaction, such a statement would commit it. A last id never becomes
-/// smaller this way.
+/// Sets each MySQL table's `AUTO_INCREMENT` value. This never lowers a table's last ID.
+///
+/// Must run outside the restore transaction, which `ALTER TABLE` would implicitly commit.
 async fn set_next_ids<'a>(
     db: &Db,
     last_ids: impl Iterator<Item = (&'static str, &'a str, i64)>,
@@ -259,19 +269,19 @@ async fn set_next_ids<'a>(
     Ok(())
 }
 
-/// Users and addresses of the other connections to this MySQL database, as far as this user may see them.
+/// Describes the other connections to this MySQL database that our database user is allowed to see.
 async fn other_connections(connection: &mut MySqlConnection) -> Result<String, StorageError> {
     const OTHERS: &str = "SELECT CAST(CONCAT(user, ' at ', host, ', connection ', id) AS CHAR) \
                           FROM information_schema.processlist WHERE db = DATABASE() AND id <> CONNECTION_ID() \
                           ORDER BY id LIMIT 10";
     let others: Vec<String> = sqlx::query_scalar(OTHERS).fetch_all(connection).await?;
     if others.is_empty() {
-        return Ok("the user of this program may not see which".to_owned());
+        return Ok("Hearth's database user is not permitted to list them".to_owned());
     }
     Ok(others.join("; "))
 }
 
-/// Checks that no server uses the database, and that its data may be deleted.
+/// Checks that no node is using the database and that its data may be deleted.
 async fn check_unused(db: &Db, replace: bool) -> Result<(), RestoreError> {
     if let Some(server) = migrate::running_server(db).await? {
         return Err(RestoreError::ServerRuns(server));
@@ -283,7 +293,7 @@ async fn check_unused(db: &Db, replace: bool) -> Result<(), RestoreError> {
     }
 }
 
-/// Tables that number their rows, each with the column of the numbers and the last one.
+/// Yields `(table, ID column, last ID)` for each auto-increment table that has allocated an ID.
 fn last_ids<'a>(
     tables: &'a [TableColumns],
     info: &'a SnapshotInfo,
@@ -295,7 +305,7 @@ fn last_ids<'a>(
     })
 }
 
-/// Sets references between rows of a table. Each has the numbers of both rows.
+/// Applies a table's deferred self-references, given as `(row ID, referenced ID)`.
 async fn set_references(
     tx: &mut LongTransaction,
     table: &TableColumns,

@@ -1,4 +1,4 @@
-//! A copy of all tables at one moment. Servers go on reading and writing meanwhile.
+//! Point-in-time snapshots of all tables, taken while nodes continue to read and write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,35 +13,35 @@ use crate::db::{Access, Db, LongTransaction};
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, SchemaError, StorageError, migrate};
 
-/// Bytes after which a part ends. A part can be longer by one row.
+/// Target size of a part. A part may exceed it by one row.
 const PART_BYTES: usize = 1024 * 1024;
-/// Parts that wait for the reader.
+/// Number of parts buffered for the reader.
 const PARTS_WAITING: usize = 2;
-/// Time that a part waits for the reader. Until the copy ends, the database keeps deleted rows for it, so an abandoned
-/// copy must end.
+/// Time to wait for the reader to take a part. Abandoned snapshots must time out, because the database retains deleted
+/// rows for as long as one is open.
 const READER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Copies of the database.
+/// Storage handle for snapshots and the backup history.
 #[derive(Clone)]
 pub struct Backups {
     pub(super) db: Db,
     pub(super) options: Options,
 }
 
-/// A copy of all tables, read part by part. Dropping it ends the copy.
+/// A consistent view of all tables, streamed in parts. Dropping it cancels the snapshot.
 #[derive(Debug)]
 pub struct Snapshot {
     info: SnapshotInfo,
-    /// Ends with `None`. Otherwise the copy is not complete.
+    /// A complete snapshot ends with `Ok(None)`. If the channel closes earlier, the snapshot is incomplete.
     parts: Receiver<Result<Option<TablePart>, StorageError>>,
 }
 
-/// Some rows of a table.
+/// A chunk of rows from one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TablePart {
     /// Name of the table.
     pub table: &'static str,
-    /// A line of JSON for each row.
+    /// One line of JSON per row.
     pub lines: Vec<u8>,
 }
 
@@ -50,12 +50,12 @@ impl Backups {
         Self { db, options }
     }
 
-    /// Starts to copy all tables as they are now. Uploaded files can be left out.
+    /// Starts a snapshot of all tables. Uploaded files are included only if `with_files` is set.
     #[crate::boxed]
     pub async fn snapshot(&self, with_files: bool) -> Result<Snapshot, StorageError> {
         const VERSION: &str = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
         let mut tx = LongTransaction::begin(&self.db, &self.options, Access::Read).await?;
-        // The first statement fixes the moment of the copy.
+        // The first query establishes the transaction's snapshot.
         let schema_version = tx.number(VERSION.to_owned()).await?;
         if schema_version > migrate::newest_version() {
             return Err(SchemaError::TooNewForBackup { found: schema_version }.into());
@@ -70,17 +70,18 @@ impl Backups {
             schema_version,
             last_ids: last_ids(&mut tx, &tables, self.db.kind()).await?,
         };
+
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
         tokio::spawn(async move {
             let end = read_all(tx, &tables, &sender).await.map(|()| None);
-            // If nobody reads any more, nobody needs the end either.
+            // Failure means that the reader is gone and no longer needs the result.
             let _ = timeout(READER_TIMEOUT, sender.send(end)).await;
         });
         Ok(Snapshot { info, parts })
     }
 }
 
-/// Reads the last id of each table that numbers its rows.
+/// Reads the last ID allocated in each auto-increment table.
 async fn last_ids(
     tx: &mut LongTransaction,
     tables: &[TableColumns],
@@ -108,7 +109,7 @@ async fn last_ids(
     Ok(ids)
 }
 
-/// Sends the rows of all tables, until nobody reads them.
+/// Streams every table's rows to `sender`. Fails if the reader stalls or is dropped.
 async fn read_all(
     mut tx: LongTransaction,
     tables: &[TableColumns],
@@ -146,17 +147,17 @@ async fn send(
 }
 
 fn abandoned() -> StorageError {
-    StorageError::timed_out("the copy of the database was not read to its end")
+    StorageError::timed_out("the database snapshot was not read to completion")
 }
 
 impl Snapshot {
-    /// Facts that a restore needs before the rows.
+    /// Returns the metadata that a restore needs before loading any rows.
     #[must_use]
     pub fn info(&self) -> &SnapshotInfo {
         &self.info
     }
 
-    /// Returns the next part; `None` at the end of the last table.
+    /// Returns the next part, or `None` after the last table.
     #[crate::boxed]
     pub async fn next_part(&mut self) -> Result<Option<TablePart>, StorageError> {
         self.parts.recv().await.unwrap_or_else(|| Err(abandoned()))

@@ -15,12 +15,12 @@ use crate::{LogClock, LogId, StorageError};
 
 /// How often a node with a trusted clock stores the checkpoint.
 const CHECKPOINT_INTERVAL: i64 = 30 * SECOND;
-/// How far IDs may run ahead of the clock without a correction. It exceeds the skew between any two trusted nodes,
-/// which would otherwise correct each other forever.
+/// How far IDs may run ahead of the clock without a correction. Must exceed the skew between any two trusted nodes, or
+/// they would correct each other forever.
 const ID_LEAD_MAX: i64 = 4 * SKEW_MAX;
-/// IDs overflow in 2096. An unconfirmed clock may use them up to about 2060.
+/// An unconfirmed clock may advance IDs only up to about 2060, because they overflow in 2096.
 const UNCONFIRMED_TICK_MAX: i64 = EPOCH_MICROS + 35 * 365 * DAY;
-/// New IDs do not follow stored ones from after about 2090, because too few would be left.
+/// Stored IDs dated after about 2090 are ignored, because continuing from them would leave too little ID space.
 const STORED_TICK_MAX: i64 = EPOCH_MICROS + 65 * 365 * DAY;
 
 /// Keeps a [`ServerClock`] up to date.
@@ -28,14 +28,14 @@ pub struct ClockChecks {
     db: Db,
     clock: Arc<ServerClock>,
     ids: Arc<LogClock>,
-    /// The checkpoint that this node last read or wrote. The lock orders checks, so that a slow one cannot overwrite
-    /// a newer result; readers of the clock never take it.
+    /// The checkpoint that this node last read or wrote. The lock serializes checks so that a slow one cannot overwrite
+    /// a newer result. Reading the clock never takes it.
     checkpoint: Mutex<i64>,
 }
 
-/// What the database knows about the time, in microseconds.
+/// A sample of the database's clock state. Times are in microseconds.
 struct Reading {
-    /// The system clock when the answer arrived.
+    /// System time when the response arrived.
     system: i64,
     /// System clock minus database clock; zero if they agree.
     skew: i64,
@@ -50,11 +50,11 @@ struct Reading {
 }
 
 impl ClockChecks {
-    /// How often a running server must call [`Self::check`].
+    /// How often a running node must call [`Self::check`].
     pub const INTERVAL: Duration = Duration::from_secs(2);
 
-    /// Assesses the clock before anything is written by it. An existing checkpoint is left alone, because the caller
-    /// may be a command on another machine.
+    /// Assesses the clock before it is used for any write. Leaves an existing checkpoint unchanged, because the caller
+    /// may be a CLI command on another machine.
     #[crate::boxed]
     pub(crate) async fn open(db: Db, clock: Arc<ServerClock>, ids: Arc<LogClock>) -> Result<Self, StorageError> {
         let mut checks = Self {
@@ -86,7 +86,7 @@ impl ClockChecks {
     /// Reassesses the clock, advances the checkpoint, and records a correction if IDs have run ahead.
     ///
     /// # Errors
-    /// If the database fails. The previous assessment then stays in effect.
+    /// Fails if a database query fails, in which case the previous assessment stays in effect.
     #[crate::boxed]
     pub async fn check(&self) -> Result<ClockStatus, StorageError> {
         if self.is_simulated() {
@@ -95,7 +95,7 @@ impl ClockChecks {
         let mut known = self.checkpoint.lock().await;
         self.clock.publish(self.clock.current());
 
-        // Taken before the query, so that we also see any correction that this ID was made under.
+        // Read the tick before the query, so that we also see any correction in effect when its ID was assigned.
         let last_tick = self.ids.last_tick();
         let reading = self.read().await?;
         if reading.corrections > 0 || self.clock.timeline.load().offset() > 0 {
@@ -111,7 +111,8 @@ impl ClockChecks {
         let assessment = self.assess(&reading, expected);
         *known = reading.checkpoint;
 
-        // If no node trusts its clock, uptime still advances the checkpoint, so a clock corrected weeks later fits it.
+        // Even if no node trusts its clock, the checkpoint advances with uptime, so that a clock corrected weeks later
+        // still agrees with it.
         let is_trusted = assessment.status == ClockStatus::Trusted;
         let interval = if is_trusted {
             CHECKPOINT_INTERVAL
@@ -130,10 +131,10 @@ impl ClockChecks {
         Ok(assessment.status)
     }
 
-    /// Makes `now`, which an administrator has vouched for, the trusted time of all nodes.
+    /// Makes `now`, as confirmed by an administrator, the trusted time on all nodes.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if a database query fails.
     #[crate::boxed]
     pub async fn confirm(&self, now: Timestamp) -> Result<ClockStatus, StorageError> {
         const SET: &str = "UPDATE counters SET value = ? WHERE name = ?";
@@ -190,8 +191,8 @@ impl ClockChecks {
             ClockStatus::Jumped(SignedDuration::from_micros(best - expected))
         };
 
-        // A jump ahead may be real downtime, and a correction can undo it. A jump back is never followed, because
-        // new data would look old, and be deleted, as soon as the clock is right again.
+        // A forward jump may be real downtime, and a correction can undo it. Never follow a backward jump: new data
+        // would look old and be deleted once the clock is fixed.
         let may_be_downtime = best > expected && best + self.clock.timeline.load().offset() < UNCONFIRMED_TICK_MAX;
         let assessment = Assessment {
             status,
@@ -207,7 +208,7 @@ impl ClockChecks {
         assessment
     }
 
-    /// Returns `false` if another node or an administrator has changed the checkpoint first.
+    /// Compare-and-swaps the checkpoint. Returns `false` if a peer or an administrator changed it first.
     async fn replace_checkpoint(&self, old: i64, new: i64) -> Result<bool, StorageError> {
         const REPLACE: &str = "UPDATE counters SET value = ? WHERE name = 'clock_checkpoint' AND value = ?";
         Ok(self.db.execute(REPLACE, args![new, old]).await? > 0)
@@ -215,8 +216,8 @@ impl ClockChecks {
 
     /// Estimates when a database without a checkpoint (a new one, or one from 0.1.0) was last in use.
     async fn infer_checkpoint(&self, now: i64) -> Result<i64, StorageError> {
-        // If activity stops at about `now`, anything far beyond it was written by a wrong clock. If it continues past
-        // `now`, it is today's clock that is behind.
+        // If activity stops around `now`, anything far beyond it was written under a wrong clock. If activity continues
+        // past `now`, the current clock is behind.
         if let Some(recent) = self.last_activity_before(now + JUMP_MAX).await?
             && (now - JUMP_MAX..now + DAY).contains(&recent)
         {
@@ -290,7 +291,7 @@ impl ClockChecks {
         self.db.execute(ADD, values).await.map(drop)
     }
 
-    /// Reads the corrections, and stores again those that a failover has lost.
+    /// Loads the corrections and re-inserts any that were lost in a database failover.
     async fn load_corrections(&self) -> Result<(), StorageError> {
         const ALL: &str = "SELECT first_tick, tick_offset, corrected_at, redates FROM clock_corrections";
         let mut corrections = Vec::new();

@@ -1,12 +1,12 @@
-//! The current time. **No single clock is trusted for anything irreversible.**
+//! Timekeeping. **No single clock is trusted for anything irreversible.**
 //!
 //! 1. The database stores a *checkpoint*: the last time that a node trusted.
 //! 2. At startup and every few seconds, [`ClockChecks`] compares the system clock with the database's clock and with the
 //!    checkpoint. If the two clocks disagree, [`ServerClock`] follows the one closer to the checkpoint.
-//! 3. Every deletion by age needs a [`Cutoff`], which matches nothing unless all three agree.
+//! 3. Every age-based deletion needs a [`Cutoff`], which matches nothing unless all three agree.
 //! 4. An untrusted time never becomes the checkpoint, so neither waiting nor restarting makes it trusted. The clock has
 //!    to be corrected, or an administrator has to confirm it.
-//! 5. If log IDs have run ahead meanwhile, a correction brings their timestamps back (see `timeline`).
+//! 5. If log IDs have run ahead in the meantime, a correction realigns their timestamps (see `timeline`).
 
 mod checks;
 mod server_clock;
@@ -24,18 +24,18 @@ pub use server_clock::{ClockStatus, Cutoff, ServerClock};
 const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
-/// Largest difference at which two clocks agree, in microseconds.
+/// Maximum skew at which two clocks are considered to agree, in microseconds.
 const SKEW_MAX: i64 = 15 * SECOND;
-/// Largest jump that needs no confirmation, in microseconds. It covers downtime over a long weekend.
+/// Largest clock jump accepted without confirmation, in microseconds. Allows for downtime over a long weekend.
 const JUMP_MAX: i64 = 5 * DAY;
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
-    /// The current time in whole microseconds, so that it survives a round trip through the database.
+    /// Returns the current time, truncated to microseconds so that it survives a round trip through the database.
     fn now(&self) -> Timestamp;
 
-    /// Microseconds on a clock that cannot be set, since an arbitrary start. A simulated clock returns `None`: it
-    /// defines the time, and is never checked.
+    /// Returns monotonic microseconds since an arbitrary origin. A simulated clock returns `None`, which makes it
+    /// authoritative and disables the clock checks.
     fn monotonic_micros(&self) -> Option<i64> {
         None
     }
@@ -67,12 +67,14 @@ thread_local! {
     static SUBSTITUTE: Cell<Option<Arc<dyn Clock>>> = const { Cell::new(None) };
 }
 
-/// Redirects [`SystemClock`] on this thread; `None` restores it. Tests call this through `assembly::Platform`.
+/// Overrides [`SystemClock`] on this thread, or clears the override if `None`. Tests call this through
+/// `assembly::Platform`.
 pub fn substitute_clock(clock: Option<Arc<dyn Clock>>) {
     SUBSTITUTE.set(clock);
 }
 
-/// The slot is empty during the call, so that `SystemClock` as its own substitute does not recurse.
+/// Calls `read` on this thread's substitute clock, if any. The slot is empty during the call, so a substitute that
+/// reads `SystemClock` does not recurse.
 fn with_substitute<T>(read: impl FnOnce(&(dyn Clock + 'static)) -> T) -> Option<T> {
     let clock = SUBSTITUTE.try_with(Cell::take).ok().flatten()?;
     let value = read(&*clock);
@@ -80,47 +82,47 @@ fn with_substitute<T>(read: impl FnOnce(&(dyn Clock + 'static)) -> T) -> Option<
     Some(value)
 }
 
-/// The time for microseconds since 1970, or the nearest one that exists.
+/// Converts Unix time in microseconds to a timestamp, saturating if out of range.
 #[must_use]
 #[inline]
 pub fn time(micros: i64) -> Timestamp {
     Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }
 
-/// So many days of 24 hours.
+/// Returns a duration of `count` 24-hour days.
 #[must_use]
 pub const fn days(count: u32) -> Duration {
     Duration::from_secs(count as u64 * 86_400)
 }
 
-/// The time that is so much later, or the last one that exists.
+/// Returns `time + by`, saturating at `Timestamp::MAX`.
 #[must_use]
 pub fn later(time: Timestamp, by: Duration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
-/// The time that is so much earlier, or the first one that exists.
+/// Returns `time - by`, saturating at `Timestamp::MIN`.
 #[must_use]
 pub fn earlier(time: Timestamp, by: Duration) -> Timestamp {
     time.checked_sub(by).unwrap_or(Timestamp::MIN)
 }
 
-/// Equal spans of time, such as days, which are numbered from 1970.
+/// Fixed-length time slots, such as days, numbered from the Unix epoch.
 #[derive(Clone, Copy)]
 pub(crate) struct Slots(pub(crate) Duration);
 
 impl Slots {
-    /// The number of the slot that has this time.
+    /// Returns the number of the slot that contains `time`.
     pub(crate) fn number_at(self, time: Timestamp) -> i64 {
         time.as_microsecond().div_euclid(self.micros())
     }
 
-    /// The time at which the slot with this number begins.
+    /// Returns the start time of slot `number`.
     pub(crate) fn start_of(self, number: i64) -> Timestamp {
         time(number.saturating_mul(self.micros()))
     }
 
-    /// The length of a slot.
+    /// Returns the slot length in microseconds.
     pub(crate) fn micros(self) -> i64 {
         i64::try_from(self.0.as_micros()).unwrap_or(i64::MAX)
     }

@@ -1,4 +1,4 @@
-//! The server's view of the current time, and whether it may delete by it. No I/O.
+//! This node's view of the current time, and whether that time is trusted for age-based deletion. Performs no I/O.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct ServerClock {
     resumed: watch::Sender<()>,
 }
 
-/// Result of the last clock check. Deletion by age is paused in every state but `Trusted`.
+/// Result of the last clock check. Age-based deletion is paused in every state but `Trusted`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClockStatus {
     /// All clocks agree.
@@ -34,16 +34,17 @@ pub enum ClockStatus {
     Jumped(SignedDuration),
 }
 
-/// Permission to delete data from before a certain time. Every deletion by age needs one, from [`ServerClock::cutoff`].
+/// Permission to delete data older than a given time. Every age-based deletion must obtain one from
+/// [`ServerClock::cutoff`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cutoff(Timestamp);
 
-/// The clocks at one instant, in microseconds.
+/// Clock readings at one instant, in microseconds.
 #[derive(Clone, Copy)]
 pub(super) struct Assessment {
     pub(super) status: ClockStatus,
     pub(super) monotonic: i64,
-    /// The time for new data.
+    /// The time used to stamp new data.
     pub(super) now: i64,
     /// The last trusted time, advanced by the monotonic clock.
     pub(super) expected: i64,
@@ -67,13 +68,13 @@ impl ServerClock {
         }
     }
 
-    /// The current time.
+    /// Returns the time with which to stamp new data.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         time(self.current().now)
     }
 
-    /// The cutoff for data older than `age`. It matches nothing while the clock is not trusted.
+    /// Returns the cutoff for data older than `age`. The cutoff matches nothing while the clock is untrusted.
     #[must_use]
     pub fn cutoff(&self, age: Duration) -> Cutoff {
         let current = self.current();
@@ -83,13 +84,15 @@ impl ServerClock {
         }
     }
 
-    /// The cutoff for data that carries its own expiry time.
+    /// Returns the cutoff for data that carries its own expiry time.
     pub(crate) fn expiry_cutoff(&self) -> Cutoff {
         self.cutoff(Duration::ZERO)
     }
 
-    /// The time against which readers check whether content has expired. It ignores an
-    /// unconfirmed jump, so that retained content stays visible. Credentials must expire by [`Clock::now`] instead.
+    /// Returns the time that readers use to check whether content has expired.
+    ///
+    /// Ignores an unconfirmed forward jump, so that retained content stays visible. Credential expiry must use
+    /// [`Clock::now`] instead.
     #[must_use]
     pub fn content_time(&self) -> Timestamp {
         let current = self.current();
@@ -100,7 +103,7 @@ impl ServerClock {
         }
     }
 
-    /// Result of the last check.
+    /// Returns the result of the last check.
     #[must_use]
     pub fn status(&self) -> ClockStatus {
         self.assessment.load().status
@@ -114,7 +117,7 @@ impl ServerClock {
         })
     }
 
-    /// The unchecked time of the system clock.
+    /// Returns the raw, unchecked system time.
     #[must_use]
     pub fn system_time(&self) -> Timestamp {
         self.system.now()
@@ -129,33 +132,34 @@ impl ServerClock {
         }
     }
 
-    /// The time at which an ID was assigned.
+    /// Returns the time at which `id` was assigned.
     #[must_use]
     pub fn time_of(&self, id: LogId) -> Timestamp {
         time(self.timeline.load().time_of(id.tick()))
     }
 
-    /// Inclusive lower bound of the IDs dated `time` or later.
+    /// Returns the inclusive lower bound of IDs dated `time` or later.
     #[must_use]
     pub fn first_id_at(&self, time: Timestamp) -> LogId {
         LogId::first_at_tick(self.timeline.load().first_tick_at(time.as_microsecond()))
     }
 
-    /// Exclusive upper bound of the IDs dated before `time`. It differs from [`Self::first_id_at`] for a time that the
-    /// clock passed twice.
+    /// Returns the exclusive upper bound of IDs dated before `time`. Differs from [`Self::first_id_at`] if the clock
+    /// passed `time` twice.
     #[must_use]
     pub fn end_id_at(&self, time: Timestamp) -> LogId {
         LogId::first_at_tick(self.timeline.load().end_tick_at(time.as_microsecond()))
     }
 
-    /// Converts an ID that an import has built with [`LogId::first_at`] to one that has that time in this database.
+    /// Applies this database's clock corrections to an ID that an importer built with [`LogId::first_at`], so that it
+    /// maps back to the intended time.
     #[must_use]
     pub fn backdated_id(&self, id: LogId) -> LogId {
         let first = self.first_id_at(id.timestamp());
         LogId::from_raw(first.raw() | i64::from(id.node()))
     }
 
-    /// The last assessment, advanced to this instant.
+    /// Returns the last assessment, extrapolated to the present.
     pub(super) fn current(&self) -> Assessment {
         let last = **self.assessment.load();
         let system = self.system.now().as_microsecond();
@@ -216,7 +220,7 @@ impl Cutoff {
         Self(time)
     }
 
-    /// Data from before this time may be deleted.
+    /// Returns the time before which data may be deleted.
     #[must_use]
     pub fn time(self) -> Timestamp {
         self.0

@@ -4,7 +4,7 @@
 //! later IDs run ahead of the clock by a fixed offset, which is subtracted whenever an ID is read as a time. No stored ID
 //! changes, so archive order and the IDs that clients hold for MAM paging (XEP-0313 §4.3) stay valid.
 //!
-//! All values are microseconds since 1970. A *tick* is the uncorrected time in an ID.
+//! All values are Unix time in microseconds. A *tick* is the uncorrected time in an ID.
 
 use super::{HOUR, JUMP_MAX};
 
@@ -13,11 +13,11 @@ use super::{HOUR, JUMP_MAX};
 pub(super) struct Correction {
     /// First tick that the offset applies to.
     pub(super) first_tick: i64,
-    /// Tick minus time.
+    /// Amount to subtract from a tick to get its time.
     pub(super) offset: i64,
     /// Time of the correction.
     pub(super) at: i64,
-    /// Whether earlier IDs that are dated after `at` are redated to `at`.
+    /// Whether the timestamps of earlier IDs are clamped to `at`.
     pub(super) redates: bool,
 }
 
@@ -43,20 +43,20 @@ impl Timeline {
         &self.0[1..]
     }
 
-    /// The offset for new IDs.
+    /// Returns the offset that applies to new IDs.
     pub(super) fn offset(&self) -> i64 {
         self.0.last().map_or(0, |correction| correction.offset)
     }
 
-    /// Builds the correction that dates the IDs after `last_tick` from `now` on.
+    /// Builds a correction under which IDs after `last_tick` are dated `now` or later.
     pub(super) fn correction(&self, last_tick: i64, now: i64) -> Correction {
         Correction {
             first_tick: last_tick + 1,
             // Rounding up to whole hours keeps IDs tied to the clock. If a failover loses this correction, its
-            // replacement does not start again at `first_tick` and repeat the lost IDs.
+            // replacement won't restart at `first_tick` and reissue the lost IDs.
             offset: ((last_tick - now) / HOUR + 1) * HOUR,
             at: now,
-            // After a small step back we cannot tell which reading was wrong, so existing timestamps stay.
+            // After a small backward step, either reading could be the wrong one, so keep existing timestamps.
             redates: self.time_of(last_tick) - now > JUMP_MAX,
         }
     }
@@ -71,7 +71,7 @@ impl Timeline {
             .fold(written_at, |time, later| time.min(later.at))
     }
 
-    /// The first tick dated `time` or later.
+    /// Returns the first tick dated `time` or later.
     pub(super) fn first_tick_at(&self, time: i64) -> i64 {
         self.boundaries(time)
             .filter(|tick| self.time_of(*tick) >= time)
@@ -79,7 +79,7 @@ impl Timeline {
             .unwrap_or(i64::MAX)
     }
 
-    /// The tick that follows the last one dated before `time`.
+    /// Returns one past the last tick dated before `time`.
     pub(super) fn end_tick_at(&self, time: i64) -> i64 {
         self.boundaries(time)
             .filter(|tick| self.time_of(tick.saturating_sub(1)) < time)
@@ -87,7 +87,7 @@ impl Timeline {
             .unwrap_or(i64::MIN)
     }
 
-    /// The only ticks at which the timeline can cross `time`.
+    /// Yields every tick at which the timeline can cross `time`.
     fn boundaries(&self, time: i64) -> impl Iterator<Item = i64> {
         self.0
             .iter()

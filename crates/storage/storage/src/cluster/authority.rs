@@ -1,32 +1,32 @@
-//! Keys that all servers of a database share for their cluster: an encrypted certificate authority, if they have a
-//! common secret, and the key that signs announcements. The first server creates them.
+//! Cluster keys shared by all nodes on a database: the announcement signing key and, if the nodes have a shared secret,
+//! an encrypted CA. The first node creates them.
 
 use super::{Cluster, with_timeout};
 use crate::db::Db;
 use crate::{Secrets, StorageError};
 
-/// Name of the secret that contains the authority.
+/// Name of the secret that holds the cluster CA.
 const AUTHORITY: &str = "cluster.authority";
 /// Name of the secret that signs announcements.
 const ANNOUNCEMENTS: &str = "cluster.announcements";
 
 impl Cluster {
-    /// Reads the stored authority. If there is none, stores `candidate` and returns it. Of several concurrent
-    /// candidates, the first one stored is returned to all callers. The content is not interpreted here.
+    /// Returns the stored CA as opaque bytes, inserting `candidate` if there is none. If callers race, they all get the
+    /// first candidate stored.
     #[crate::boxed]
     pub async fn ca_or_insert(&self, candidate: &[u8]) -> Result<Vec<u8>, StorageError> {
         let secrets = self.secrets();
         with_timeout(&self.db, secrets.get_or_create(AUTHORITY, || candidate.to_vec())).await
     }
 
-    /// Reads the authority; `None` if there is none.
+    /// Reads the stored CA, if any.
     #[crate::boxed]
     pub async fn ca(&self) -> Result<Option<Vec<u8>>, StorageError> {
         with_timeout(&self.db, self.secrets().get(AUTHORITY)).await
     }
 
-    /// Reads the key that signs announcements of addresses. If there is none, stores `candidate` and returns it, as
-    /// [`Cluster::ca_or_insert`] does.
+    /// Returns the key that signs socket address announcements. Inserts `candidate` if there is none, like
+    /// [`Cluster::ca_or_insert`].
     #[crate::boxed]
     pub async fn announcement_key(&self, candidate: &[u8]) -> Result<Vec<u8>, StorageError> {
         let secrets = self.secrets();

@@ -1,10 +1,10 @@
-//! Notifications of changes to properties, groups, certificates, the block list, the registry and the cluster's row.
+//! Change notifications for properties, groups, certificates, the blocklist, the node registry and the cluster row.
 //!
-//! One task reads a few version numbers every second. It also reads them at once after a change by this process, or
-//! after a notification from the database. A lost notification delays a change by one second at most.
+//! A single task polls a few version counters every second, and immediately after a local change or a database
+//! notification. A lost notification therefore delays a change by at most one second.
 //!
-//! Version numbers only grow. If one has become smaller, or a write of this process is missing (`db/commit_marks`), a
-//! failover has lost commits. The task then reports that to all nodes.
+//! Versions never decrease. If one does, or if one of this node's writes is missing (`db/commit_marks`), a database
+//! failover has lost commits, and the task reports the loss to all nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,32 +19,31 @@ use crate::StorageError;
 use crate::db::{Db, Sql, args, timed};
 use crate::login_cache::LoginCache;
 
-/// Interval between polls. It is also the longest delay of a change without a notification.
+/// Polling interval, which bounds the delay when a notification is lost.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Node ids that are left out after commits were lost. Running nodes may have got some of them.
+/// Number of node IDs to skip after commits are lost, because running nodes may already hold some of them.
 const SKIPPED_NODE_IDS: i64 = 100;
 
-/// Version numbers. Each grows with every change on any node.
+/// Version counters, each incremented whenever any node changes the corresponding data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {
-    /// Version of the system properties and the hosts.
+    /// Covers properties and hosts.
     pub properties: i64,
-    /// Version of the registry and the cluster's row. Plain heartbeats and renewals do not count.
+    /// Covers the node registry and the cluster row, except for plain heartbeats and lease renewals.
     pub cluster: i64,
-    /// Version of the groups.
+    /// Covers groups.
     pub groups: i64,
-    /// Version of the shared certificates and of requests for new ones.
+    /// Covers stored certificates and requests for new ones.
     pub certificates: i64,
-    /// Version of the block list of the server.
+    /// Covers the server-wide blocklist.
     pub blocklist: i64,
-    /// Grows whenever a node finds that a failover has lost commits. Anything in memory may then differ from the
-    /// database.
+    /// Increases whenever a node detects that a database failover lost commits. Any cached state may then be stale.
     pub lost_commits: i64,
 }
 
 impl Versions {
-    /// The versions that are in the table `counters`, with their names there.
+    /// Returns the versions stored in the `counters` table, with their row names.
     fn counters(self) -> [(&'static str, i64); 4] {
         [
             ("properties", self.properties),
@@ -67,8 +66,9 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Returns the versions once they are known, and then after every change. Several changes may be combined into one.
-    /// Returns `None` when the storage is closed. It is cancel-safe: dropping the future loses no change.
+    /// Waits for the next change and returns the new versions, or `None` once storage is closed.
+    ///
+    /// The first call returns as soon as the versions are known. Changes may be coalesced. This method is cancel-safe.
     #[crate::boxed]
     pub async fn changed(&mut self) -> Option<Versions> {
         loop {
@@ -79,21 +79,21 @@ impl Changes {
         }
     }
 
-    /// The results of [`Changes::changed`] as a stream.
+    /// Converts the subscription into a stream of [`Changes::changed`] results.
     pub fn into_stream(self) -> impl Stream<Item = Versions> {
         stream::unfold(self, |mut changes| async { Some((changes.changed().await?, changes)) })
     }
 }
 
 impl Cluster {
-    /// Subscribes to changes. All subscribers share one task. Call this inside a tokio runtime.
+    /// Subscribes to changes. All subscribers share one polling task. Must be called within a Tokio runtime.
     #[must_use]
     pub fn changes(&self) -> Changes {
         self.watchers.subscribe()
     }
 }
 
-/// All subscribers, and the task that polls while there are any.
+/// Runs the polling task for as long as there are subscribers.
 #[derive(Clone)]
 pub(super) struct Watchers {
     db: Db,
@@ -151,7 +151,7 @@ impl Watchers {
                 // Retry at the next tick. `/readyz` already reports that the database is unavailable.
                 Err(_) => {}
             }
-            // Hold the lock, so that nobody can subscribe between the check and the end of the task.
+            // Hold the lock so that a new subscription cannot race with the task's exit.
             let mut slot = self.sender.lock();
             if sender.receiver_count() == 0 {
                 *slot = None;
@@ -179,15 +179,15 @@ impl Watchers {
         self.versions().await
     }
 
-    /// Notes that commits were lost, and makes all versions greater than any that a node has seen.
+    /// Records that commits were lost, and raises every version above any value that a node has seen.
     async fn report_loss(&self, known: Versions) -> Result<(), StorageError> {
         const CLUSTER: &str = "UPDATE cluster SET version = CASE WHEN version > ? THEN version ELSE ? END + 1, \
                                next_node_id = next_node_id + ? WHERE id = 1";
         const COUNTER: &str =
             "UPDATE counters SET value = CASE WHEN value > ? THEN value ELSE ? END + 1 WHERE name = ?";
         const NOTE: Sql = timed!("UPDATE counters SET value = " now " WHERE name = 'lost_commits'");
-        // The note comes first: once the versions are raised, nothing shows the loss any more. A transaction would block
-        // the leases if this process hung in it.
+        // Record the loss first, because raising the versions destroys the evidence. Avoid a transaction, which would
+        // block lease renewals if this process stalled inside it.
         self.db.execute(NOTE, args![]).await?;
         self.db
             .execute(CLUSTER, args![known.cluster, known.cluster, SKIPPED_NODE_IDS])
@@ -199,7 +199,7 @@ impl Watchers {
     }
 
     async fn versions(&self) -> Result<Versions, StorageError> {
-        // The last column counts the running servers without clustering. They tell no other server of their changes.
+        // The last column counts running standalone nodes, which do not notify other nodes of their changes.
         const VERSIONS: Sql = timed!("SELECT (SELECT value FROM counters WHERE name = 'properties'), version, \
              (SELECT value FROM counters WHERE name = 'groups'), \
              (SELECT value FROM counters WHERE name = 'certificates'), \
@@ -210,7 +210,7 @@ impl Watchers {
              FROM cluster WHERE id = 1");
         let asked_at = Instant::now();
         let row = self.db.row(VERSIONS, args![]).await?;
-        let row = row.ok_or_else(|| StorageError::corrupt("the cluster's row is missing"))?;
+        let row = row.ok_or_else(|| StorageError::corrupt("the cluster row is missing"))?;
         self.logins
             .catch_up(&self.db, asked_at, row.int(6)?, row.maybe_int(7)?)
             .await?;

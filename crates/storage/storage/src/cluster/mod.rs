@@ -1,14 +1,12 @@
-//! Registry of the servers that share this database, and the row with the cluster's lease.
+//! The registry of nodes that share this database, and the cluster lease.
 //!
-//! All times are those of the database's clock. The `cluster` crate decides *when* to renew the lease, to take over or
-//! to declare a server dead. This module guarantees that only one of several concurrent attempts succeeds.
+//! All times come from the database clock. The `cluster` crate decides *when* to renew the lease, attempt a takeover or
+//! declare a node dead. This module guarantees that only one of several concurrent attempts succeeds.
 //!
-//! | topic | module |
-//! |---|---|
-//! | the cluster's row: lease, epoch, members | `row` |
-//! | registry of servers | `servers` |
-//! | secrets that all servers of the cluster share | `authority` |
-//! | notifications of changes | `changes` |
+//! - `row`: the singleton cluster row, which holds the lease, epoch and members.
+//! - `registry`: node registration and heartbeats.
+//! - `keys`: secrets shared by all nodes.
+//! - `changes`: change notifications.
 
 mod authority;
 mod changes;
@@ -30,20 +28,20 @@ use crate::db::{Db, Row, Transaction, args};
 use crate::login_cache::LoginCache;
 use changes::Watchers;
 
-/// Timeout for every operation. It is shorter than a lease, so that an answer is still valid when it arrives, and an
-/// outage is detected in time.
+/// Timeout for every operation. Shorter than a lease, so that a response is still valid when it arrives and outages are
+/// detected in time.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Registry of servers, and the cluster's row. It has separate connections, so that the lease can be renewed even if
-/// all others are busy.
+/// Storage handle for the node registry and the cluster row. Uses a dedicated connection pool, so that the lease can be
+/// renewed even when all other connections are busy.
 ///
-/// Every operation has a timeout of three seconds. After an error, or if a future is dropped, a change may still have
-/// been made. Read again to find out.
+/// Every operation times out after three seconds. A write that fails or is canceled may still have committed, so
+/// callers must re-read to find out.
 #[derive(Clone)]
 pub struct Cluster {
     db: Db,
     watchers: Watchers,
-    /// Allows one renewal at a time. Those that wait for a lock of the row must leave a connection for reads.
+    /// Serializes renewals, so that renewals blocked on the row lock always leave a connection free for reads.
     renewing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -70,12 +68,13 @@ impl Cluster {
     }
 }
 
-/// Runs a database operation with a timeout. Reports a timeout to the pool, because all its connections may be broken.
+/// Runs a database operation with a timeout. Timeouts are reported to the pool, because all of its connections may be
+/// broken.
 async fn with_timeout<T>(db: &Db, work: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     let started = Instant::now();
     let result = match tokio::time::timeout(TIMEOUT, work).await {
         Ok(result) => result,
-        Err(_) => Err(StorageError::timed_out("no answer within 3 seconds")),
+        Err(_) => Err(StorageError::timed_out("no response within 3 seconds")),
     };
     if matches!(result, Err(StorageError::Unavailable(_))) {
         db.record_timeout(started);
@@ -83,12 +82,12 @@ async fn with_timeout<T>(db: &Db, work: impl Future<Output = Result<T, StorageEr
     result
 }
 
-/// Converts a number for a column. Numbers above 2⁶³ do not occur, because they are counted from 0.
+/// Converts a counter to a signed column value. Counters start at 0, so they never reach 2⁶³.
 fn column(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Reads a number from a column.
+/// Reads a non-negative integer column.
 fn number(row: &Row, column: usize) -> Result<u64, StorageError> {
-    u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("a number in the cluster's tables is negative"))
+    u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative value in a cluster table"))
 }

@@ -1,20 +1,19 @@
-//! Names of the servers behind node numbers, for the log. A number means nothing to an operator: it changes at each
-//! start.
+//! Maps node IDs to node names for logging. An ID is meaningless to an operator because it changes on every start.
 //!
-//! Like the log, they belong to the process, so that any line can have one without a query. A server reads the list of
-//! servers before it accepts a connection from another one, so it knows every name that it needs.
+//! Like the logger, the map is process-global, so any log line can name a node without a query. A node reads the
+//! registry before accepting a peer's connection, so the map holds every name that it needs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use super::Server;
 
-/// Number of names that are remembered. Those of the oldest nodes are forgotten.
+/// Maximum number of cached names. The oldest nodes are evicted first.
 const NAMES_MAX: usize = 1000;
 
 static NAMES: Mutex<BTreeMap<u64, String>> = Mutex::new(BTreeMap::new());
 
-/// Name of the server that has this node number, or had it. If this process has never seen it: `node` and the number.
+/// Returns the name of the node that has or had this ID, or `node <id>` if this process has never seen it.
 #[must_use]
 pub fn server_name(node: u64) -> String {
     let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,7 @@
-//! The cluster's row. It decides which cluster exists, who its members are, and how long its lease lasts.
+//! The singleton cluster row: the source of truth for the current cluster's identity, members and lease.
+//!
+//! At most one cluster is current. Every write is conditional on the caller's `GroupId`, so a cluster that has been
+//! replaced by a takeover can no longer renew the lease or change the membership.
 
 use i18n::StaticText;
 
@@ -6,8 +9,8 @@ use super::{Cluster, column, number, with_timeout};
 use crate::StorageError;
 use crate::db::{Row, Sql, Transaction, args, timed};
 
-/// Identity of a cluster: an increasing number and a random id. The random id keeps identities unique even if a
-/// database has lost its last commits and counts an epoch again.
+/// A cluster's identity: an increasing epoch and a random ID. The random ID keeps identities unique even if the
+/// database loses its latest commits and reissues an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct GroupId {
     /// Number of takeovers so far; 0 if there has never been a cluster.
@@ -16,70 +19,70 @@ pub struct GroupId {
     pub id: u128,
 }
 
-/// Contents of the cluster's row.
+/// Contents of the cluster row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterRow {
-    /// The current cluster, or the last one.
+    /// The current or most recent cluster.
     pub group: GroupId,
-    /// Counter that grows with every renewal of the lease.
+    /// Incremented on every lease renewal.
     pub lease_seq: u64,
-    /// Remaining time of the lease in milliseconds of the database's clock; negative if it has expired.
+    /// Remaining lease time according to the database clock. Negative once the lease has expired.
     pub lease_left_millis: i64,
-    /// `true` if nobody holds the lease: there was no cluster yet, or its last member has shut down normally.
+    /// Whether the lease is vacant, because no cluster has formed yet or the last member shut down cleanly.
     pub is_released: bool,
-    /// The member processes. Each of them may hold a grant to act.
+    /// The member nodes, any of which may hold a grant to act.
     pub members: Vec<Listed>,
 }
 
-/// A member process in the cluster's row.
+/// A member as recorded in the cluster row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Listed {
-    /// Id of the process in the registry.
+    /// The node's registry ID, which changes on every start.
     pub id: u64,
-    /// Number of the server, which stays the same after a restart.
+    /// A number that identifies the node across restarts.
     pub server: u64,
 }
 
 /// Condition that allows a takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TakeoverReason {
-    /// The lease has expired. (The new node must also have observed that the row did not change for long enough.)
+    /// The lease has expired. The caller must also have observed the row unchanged for long enough.
     Expired,
-    /// All other members are proven dead. The lease does not matter.
+    /// All other members are provably dead, so the lease is ignored.
     AllDead {
-        /// Id with which the new node is listed as a member.
+        /// The ID under which the caller is listed as a member.
         listed: u64,
     },
-    /// Nobody holds the lease, see [`ClusterRow::is_released`].
+    /// The lease is vacant; see [`ClusterRow::is_released`].
     Released,
 }
 
 /// Parameters of a takeover.
 #[derive(Debug, Clone, Copy)]
 pub struct Takeover {
-    /// The process that takes over. It becomes the only member.
+    /// The calling node, which becomes the only member.
     pub me: Listed,
-    /// Random id of the new cluster.
+    /// Random ID for the new cluster.
     pub new_group: u128,
     /// Duration of the first lease.
     pub lease_millis: u32,
-    /// The condition that allows it.
+    /// The precondition, which is checked under the row lock.
     pub reason: TakeoverReason,
 }
 
 impl Cluster {
-    /// Maximum number of members, and of registered servers.
+    /// Maximum number of members, and of registered nodes.
     pub const MAX_MEMBERS: usize = 1_000;
 
-    /// Reads the row.
+    /// Reads the cluster row without locking it.
     #[crate::boxed]
     pub async fn read(&self) -> Result<ClusterRow, StorageError> {
         let row = with_timeout(&self.db, self.db.row(READ, args![])).await?;
         ClusterRow::read(&row.ok_or_else(row_missing)?)
     }
 
-    /// Extends the lease to `lease_millis` from now, even if it has expired. Returns `false` if another cluster has
-    /// taken over.
+    /// Extends the lease to `lease_millis` from now, even if it has expired. Returns `false` if `group` is no longer
+    /// current.
     #[crate::boxed]
     pub async fn renew(&self, group: GroupId, lease_millis: u32) -> Result<bool, StorageError> {
         const RENEW: Sql = timed!("UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = " now
@@ -127,10 +130,12 @@ impl Cluster {
         .await
     }
 
-    /// Replaces the cluster that was `seen` by a new one. Returns `None` if the row has changed since then (its members
-    /// do not count), or if the condition in `takeover` is not true. Of several concurrent attempts, one succeeds.
+    /// Replaces the cluster described by `seen` with a new one. If attempts race, only one succeeds.
     ///
-    /// After an error, the takeover may still have succeeded. Then the row contains `new_group`.
+    /// Returns `None` if the row has changed since `seen` was read (ignoring membership) or the takeover's precondition
+    /// does not hold.
+    ///
+    /// After an error the takeover may still have committed, in which case the row contains `new_group`.
     #[crate::boxed]
     pub async fn take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
         with_timeout(&self.db, self.try_to_take_over(seen, takeover)).await
@@ -145,6 +150,7 @@ impl Cluster {
         if !is_unchanged || !takeover.reason.is_valid(&row) {
             return Ok(None);
         }
+
         let group = GroupId {
             epoch: row.group.epoch + 1,
             id: takeover.new_group,
@@ -157,8 +163,7 @@ impl Cluster {
         Ok(Some(group))
     }
 
-    /// Adds a process to the members. Call this before its first grant. Returns `false` if another cluster has taken
-    /// over.
+    /// Adds a member. Must be called before the member's first grant. Returns `false` if `group` is no longer current.
     #[crate::boxed]
     pub async fn list(&self, group: GroupId, new: Listed) -> Result<bool, StorageError> {
         with_timeout(
@@ -172,7 +177,7 @@ impl Cluster {
         .await
     }
 
-    /// Removes a process that has left or was declared dead. Returns `false` if another cluster has taken over.
+    /// Removes a member that has left or was declared dead. Returns `false` if `group` is no longer current.
     #[crate::boxed]
     pub async fn unlist(&self, group: GroupId, id: u64) -> Result<bool, StorageError> {
         with_timeout(
@@ -204,8 +209,9 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Releases the lease when the last member shuts down, so that the next cluster can start at once. Returns `false`
-    /// if another cluster has taken over, or if `me` is not the only member.
+    /// Releases the lease when the last member shuts down, so that the next cluster can form immediately.
+    ///
+    /// Returns `false` if `group` is no longer current or `me` is not the only member.
     #[crate::boxed]
     pub async fn release(&self, group: GroupId, me: u64) -> Result<bool, StorageError> {
         with_timeout(&self.db, async {
@@ -222,7 +228,7 @@ impl Cluster {
         .await
     }
 
-    /// Returns `true` if no other cluster has taken over.
+    /// Returns `true` if no takeover has replaced `group`.
     #[crate::boxed]
     pub async fn is_current(&self, group: GroupId) -> Result<bool, StorageError> {
         with_timeout(&self.db, async {
@@ -233,9 +239,10 @@ impl Cluster {
     }
 }
 
-/// Returns `true` if this cluster is the current one, and keeps it current until the transaction ends. Use it to
-/// protect writes that must not happen after a takeover. Renewals of the lease wait meanwhile, so keep the transaction
-/// short.
+/// Returns whether `group` is current and, if so, keeps it current until the transaction ends.
+///
+/// Use this to fence writes that must not happen after a takeover. The lock also blocks lease renewals, so keep the
+/// transaction short.
 pub(crate) async fn hold_if_current(tx: &mut Transaction, group: GroupId) -> Result<bool, StorageError> {
     const HOLD: Sql = Sql::holding("SELECT id FROM cluster WHERE id = 1 AND epoch = ? AND group_id = ?");
     let id = group.id.to_be_bytes();
@@ -245,15 +252,17 @@ pub(crate) async fn hold_if_current(tx: &mut Transaction, group: GroupId) -> Res
 
 const READ: Sql = timed!("SELECT epoch, group_id, lease_seq, lease_until, " now ", members FROM cluster WHERE id = 1");
 
-/// Reads the row with an exclusive lock. The time may be from before the wait for the lock. That is safe: a lease can
-/// then seem to last longer, but never shorter.
+/// Reads the row under an exclusive lock.
+///
+/// The database may read its clock before waiting for the lock. This is safe, because it can only overestimate the
+/// remaining lease.
 async fn lock(tx: &mut Transaction) -> Result<ClusterRow, StorageError> {
     let row = tx.row(READ.and_lock(), args![]).await?;
     ClusterRow::read(&row.ok_or_else(row_missing)?)
 }
 
 impl TakeoverReason {
-    /// Returns `true` if the row fulfils the condition.
+    /// Returns `true` if `row` satisfies this precondition.
     fn is_valid(self, row: &ClusterRow) -> bool {
         match self {
             Self::Expired => row.lease_left_millis < 0,
@@ -266,7 +275,7 @@ impl TakeoverReason {
 impl ClusterRow {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let id = <[u8; 16]>::try_from(row.bytes(1)?)
-            .map_err(|_| StorageError::corrupt("the cluster's group is not 16 bytes long"))?;
+            .map_err(|_| StorageError::corrupt("the cluster group ID is not 16 bytes long"))?;
         let (until, now) = (row.int(3)?, row.int(4)?);
         Ok(Self {
             group: GroupId {
@@ -307,11 +316,11 @@ fn parse_members(text: &str) -> Result<Vec<Listed>, StorageError> {
             Some(Listed { id, server })
         })
         .collect::<Option<_>>()
-        .ok_or_else(|| StorageError::corrupt("the list of the cluster's members is malformed"))
+        .ok_or_else(|| StorageError::corrupt("malformed cluster member list"))
 }
 
 fn row_missing() -> StorageError {
-    StorageError::corrupt("the cluster's row is missing")
+    StorageError::corrupt("the cluster row is missing")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Registry of all servers that share this database, with or without clustering.
+//! Registry of all nodes that share this database, whether clustered or standalone.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -7,109 +7,109 @@ use super::{Cluster, column, number, with_timeout};
 use crate::db::{Row, Sql, Transaction, args, key, timed};
 use crate::{OutageCause, StorageError, node_outages};
 
-/// Data for the registration of a server process.
+/// Parameters for registering a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewServer {
-    /// Unique key of the server, stored in its data directory. It stays the same after a restart.
+    /// Unique key that identifies the node across restarts. Stored in its data directory.
     pub server_key: String,
-    /// The name shown to people.
+    /// Human-readable name.
     pub name: String,
-    /// The program's version.
+    /// The Hearth version that the node runs.
     pub version: String,
     /// The oldest supported version of the link protocol.
     pub protocol_min: u32,
     /// The newest supported version of the link protocol.
     pub protocol_max: u32,
-    /// Hash of the process's public key. The cluster accepts only processes whose key is registered.
+    /// Hash of the node's public key. The cluster admits only nodes whose key is registered.
     pub link_key: [u8; 32],
     /// The initial state.
     pub state: ServerState,
 }
 
-/// State that can change while a server runs.
+/// The mutable state that a node reports with each heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerState {
-    /// The status in the cluster.
+    /// Cluster membership status.
     pub node_status: NodeStatus,
-    /// Addresses for other nodes, as `host:port`. Empty while the server does not listen.
+    /// Socket addresses (`host:port`) at which peers can reach the node. Empty while it is not listening.
     pub addresses: Vec<String>,
 }
 
-/// Status of a server in the cluster.
+/// A node's cluster membership status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeStatus {
-    /// Clustering is off.
+    /// Clustering is disabled.
     Alone,
-    /// The server searches for a cluster or waits to be admitted.
+    /// Discovering a cluster or waiting to be admitted.
     Joining,
-    /// The server is a member of the cluster.
+    /// An active cluster member.
     Member,
-    /// The server lost contact with the cluster. It stays inactive until it is admitted again.
+    /// Cut off from the cluster, and inactive until readmitted.
     Fenced,
-    /// The server transfers its sessions to other nodes and then stops.
+    /// Handing its sessions over to peers before shutting down.
     Draining,
-    /// A status that only a newer version knows.
+    /// An unrecognized status written by a newer version.
     Unknown,
 }
 
-/// Cause and start time of a server's slowness.
+/// A node's report that it is running slowly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Slowness {
-    /// The cause.
+    /// The bottleneck.
     pub cause: SlowCause,
-    /// Time when the server found that it is slow.
+    /// When the node detected the slowdown.
     pub since: Timestamp,
 }
 
-/// Resource that a slow server waits for.
+/// The resource that a slow node is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SlowCause {
-    /// The server or its machine has more work than processor time.
+    /// The node or its machine is short of CPU time.
     Processor,
-    /// The database answers slowly, or all connections to it are in use.
+    /// Database latency is high, or the connection pool is exhausted.
     Database,
 }
 
-/// A registered server.
+/// An entry in the node registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// Id of the running process. Every start of the server gets a new one.
+    /// Node ID, newly assigned on every start.
     pub id: u64,
-    /// Key of the server, which stays the same after a restart.
+    /// Key that identifies the node across restarts.
     pub server_key: String,
-    /// The name shown to people.
+    /// Human-readable name.
     pub name: String,
-    /// The program's version.
+    /// The Hearth version that the node runs.
     pub version: String,
     /// The oldest supported version of the link protocol.
     pub protocol_min: u32,
     /// The newest supported version of the link protocol.
     pub protocol_max: u32,
-    /// Hash of the process's public key.
+    /// Hash of the node's public key.
     pub link_key: [u8; 32],
-    /// The state from its last heartbeat.
+    /// State reported in the last heartbeat.
     pub state: ServerState,
-    /// Time since the server was first registered, restarts included. In milliseconds of the database's clock.
+    /// Time since the node first registered, across restarts, according to the database clock.
     pub known_millis: i64,
-    /// Time since the last heartbeat, in milliseconds of the database's clock.
+    /// Time since the last heartbeat, according to the database clock.
     pub silent_millis: i64,
-    /// `None` if the server has not reported that it is slow.
+    /// Set while the node reports that it is slow.
     pub slowness: Option<Slowness>,
 }
 
-/// Maximum length of a server's key, and of its version.
+/// Maximum length of a node's key or version string.
 const MAX_KEY_BYTES: usize = 255;
-/// Maximum length of a server's name.
+/// Maximum length of a node's name.
 const MAX_NAME_BYTES: usize = 1_023;
-/// Maximum number of addresses per server. A machine has only a few networks.
+/// Maximum number of socket addresses per node. A machine is attached to only a few networks.
 const MAX_ADDRESSES: usize = 16;
-/// Maximum length of an address. A domain name has up to 253 bytes, a port 5.
+/// Maximum length of a socket address, allowing 253 bytes for the domain name and 5 for the port.
 const MAX_ADDRESS_BYTES: usize = 260;
-/// Number of ids that are remembered, over all servers. Each start of a server uses one.
+/// Number of past node IDs retained across all nodes. Every node start consumes one.
 const REMEMBERED_IDS: i64 = 10_000;
 
 impl Cluster {
-    /// Registers a server process and returns its new id. Replaces the entry of the server's previous process.
+    /// Registers a node, replacing the entry from its previous run, and returns its new ID.
     #[crate::boxed]
     pub async fn register(&self, server: &NewServer) -> Result<u64, StorageError> {
         let id = self.take_number().await?;
@@ -117,7 +117,7 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Reserves an id for a server process. Ids are never reused.
+    /// Reserves a node ID. IDs are never reused.
     #[crate::boxed]
     pub async fn take_number(&self) -> Result<u64, StorageError> {
         with_timeout(&self.db, async {
@@ -130,7 +130,7 @@ impl Cluster {
         .await
     }
 
-    /// Registers a server process with a reserved id. Replaces the entry of the server's previous process.
+    /// Registers a node under a reserved ID, replacing the entry from its previous run.
     #[crate::boxed]
     pub async fn register_as(&self, id: u64, server: &NewServer) -> Result<(), StorageError> {
         with_timeout(&self.db, self.try_to_register(id, server)).await
@@ -143,21 +143,22 @@ impl Cluster {
         const KNOWN: Sql =
             timed!("SELECT " now " - registered_at, id, link_key FROM cluster_node WHERE server_key = ?");
         let server_key = key(
-            StaticText("the server's key, in bytes,"),
+            StaticText("the node key, in bytes,"),
             &server.server_key,
             MAX_KEY_BYTES,
         )?;
-        let name = key(StaticText("the server's name, in bytes,"), &server.name, MAX_NAME_BYTES)?;
+        let name = key(StaticText("the node name, in bytes,"), &server.name, MAX_NAME_BYTES)?;
         let version = key(
-            StaticText("the server's version, in bytes,"),
+            StaticText("the node version, in bytes,"),
             &server.version,
             MAX_KEY_BYTES,
         )?;
         let addresses = server.state.text()?;
+
         let (mut tx, _) = self.begin().await?;
         let before = tx.row(KNOWN, args![server_key]).await?;
         let known_millis = before.as_ref().map_or(Ok(0), |row| row.int(0))?;
-        // A process that joins again keeps its link key.
+        // A rejoining process keeps its link key, so a different key means that the previous process failed.
         if let Some(row) = before
             && link_key(&row, 2)? != server.link_key
         {
@@ -166,9 +167,10 @@ impl Cluster {
         node_outages::end(&mut tx, server_key).await?;
         tx.execute("DELETE FROM cluster_node WHERE server_key = ?", args![server_key])
             .await?;
+
         let registered = tx.row("SELECT COUNT(*) FROM cluster_node", args![]).await?;
         if registered.map_or(Ok(0), |row| number(&row, 0))? >= Self::MAX_MEMBERS as u64 {
-            let (what, limit) = (StaticText("the registry, in servers,"), Self::MAX_MEMBERS);
+            let (what, limit) = (StaticText("the registry, in nodes,"), Self::MAX_MEMBERS);
             return Err(StorageError::TooLarge { what, limit });
         }
         let values = args![
@@ -188,19 +190,18 @@ impl Cluster {
         self.commit(tx).await
     }
 
-    /// Starts a change to the registry and returns the next free id. Locks the cluster's row, so that changes run one
-    /// after another.
+    /// Begins a registry transaction and returns the next free ID. Locks the cluster row to serialize changes.
     async fn begin(&self) -> Result<(Transaction, u64), StorageError> {
         const LOCK: Sql = Sql::locking("SELECT next_node_id FROM cluster WHERE id = 1");
         let mut tx = self.db.begin().await?;
         let row = tx.row(LOCK, args![]).await?;
-        let row = row.ok_or_else(|| StorageError::corrupt("the cluster's row is missing"))?;
+        let row = row.ok_or_else(|| StorageError::corrupt("the cluster row is missing"))?;
         let next = number(&row, 0)?;
         Ok((tx, next))
     }
 
-    /// Stores a heartbeat with the server's state. Returns `false` if the process is no longer registered, because a
-    /// later one has replaced it or somebody has removed it.
+    /// Records a heartbeat with the node's state. Returns `false` if the node is no longer registered, because its
+    /// entry was removed or replaced by a newer process.
     #[crate::boxed]
     pub async fn heartbeat(&self, id: u64, state: &ServerState) -> Result<bool, StorageError> {
         const UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
@@ -215,7 +216,7 @@ impl Cluster {
             return with_timeout(&self.db, writing).await;
         };
         let result = with_timeout(&self.db, async {
-            // The new heartbeat would hide that the last one was lost.
+            // Check for a failover first, because the new heartbeat would mask the loss of the previous one.
             primary.notice_promotion(&self.db).await?;
             let is_registered = writing.await?;
             if let Some(row) = self.db.row(WRITTEN, args![column(id)]).await? {
@@ -239,10 +240,10 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Stores whether the server with this key is slow. A new registration of the server resets this.
+    /// Sets or clears a node's slowness report. Registering again also clears it.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn set_slowness(&self, server_key: &str, slowness: Option<Slowness>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE cluster_node SET slow_cause = ?, slow_since = ? WHERE server_key = ?";
@@ -253,7 +254,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reads all registered servers, the process with the lowest id first.
+    /// Reads all registered nodes, sorted by ID.
     #[crate::boxed]
     pub async fn servers(&self) -> Result<Vec<Server>, StorageError> {
         const ALL: Sql = timed!("SELECT id, server_key, name, addresses, version, protocol_min, protocol_max, status, "
@@ -265,7 +266,7 @@ impl Cluster {
         Ok(servers)
     }
 
-    /// Reads the key of the server that has this id, or had it before a restart.
+    /// Looks up the key of the node that has this ID, or had it before a restart.
     #[crate::boxed]
     pub async fn server_key_of(&self, id: u64) -> Result<Option<String>, StorageError> {
         let find = "SELECT server_key FROM server_ids WHERE id = ?";
@@ -273,14 +274,16 @@ impl Cluster {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Removes a server that shuts down normally.
+    /// Deregisters a node that is shutting down cleanly.
     #[crate::boxed]
     pub async fn leave(&self, id: u64) -> Result<(), StorageError> {
         self.remove(id, 0, OutageCause::Stopped).await.map(|_| ())
     }
 
-    /// Removes a server that will not come back. Returns `false` if it sent a heartbeat within the last
-    /// `silent_millis`. While the database is unavailable, a cluster needs an answer from every registered server.
+    /// Deregisters a node that is permanently gone. Returns `false` if it sent a heartbeat within the last
+    /// `silent_millis`.
+    ///
+    /// Stale entries matter because, during a database outage, the cluster needs a response from every registered node.
     #[crate::boxed]
     pub async fn remove_server(&self, id: u64, silent_millis: u32) -> Result<bool, StorageError> {
         self.remove(id, i64::from(silent_millis), OutageCause::Failed).await
@@ -301,7 +304,8 @@ impl Cluster {
     }
 }
 
-/// Stores an id with the key of its server, and deletes the oldest ids. A server may register twice with one id.
+/// Records which node key an ID belongs to, and prunes the oldest IDs. Idempotent, because a node may register twice
+/// under one ID.
 async fn remember_id(tx: &mut Transaction, id: i64, server_key: &str) -> Result<(), StorageError> {
     const FORGET: &str = "DELETE FROM server_ids WHERE id = ? OR id <= ?";
     const REMEMBER: &str = "INSERT INTO server_ids (id, server_key) VALUES (?, ?)";
@@ -314,14 +318,14 @@ async fn remember_id(tx: &mut Transaction, id: i64, server_key: &str) -> Result<
 }
 
 impl ServerState {
-    /// The addresses, one per line.
+    /// Validates the socket addresses and joins them with newlines.
     fn text(&self) -> Result<String, StorageError> {
         if self.addresses.len() > MAX_ADDRESSES {
-            let (what, limit) = (StaticText("the list of a server's addresses"), MAX_ADDRESSES);
+            let (what, limit) = (StaticText("the node's list of socket addresses"), MAX_ADDRESSES);
             return Err(StorageError::TooLarge { what, limit });
         }
         for address in &self.addresses {
-            key(StaticText("a server's address, in bytes,"), address, MAX_ADDRESS_BYTES)?;
+            key(StaticText("a node's socket address, in bytes,"), address, MAX_ADDRESS_BYTES)?;
         }
         Ok(self.addresses.join("\n"))
     }
@@ -387,10 +391,10 @@ impl Server {
 
 fn protocol(row: &Row, column: usize) -> Result<u32, StorageError> {
     u32::try_from(row.int(column)?)
-        .map_err(|_| StorageError::corrupt("a server's link protocol version is out of range"))
+        .map_err(|_| StorageError::corrupt("a node's link protocol version is out of range"))
 }
 
 fn link_key(row: &Row, column: usize) -> Result<[u8; 32], StorageError> {
     <[u8; 32]>::try_from(row.bytes(column)?)
-        .map_err(|_| StorageError::corrupt("the hash of a server's key is not 32 bytes long"))
+        .map_err(|_| StorageError::corrupt("a node's key hash is not 32 bytes long"))
 }

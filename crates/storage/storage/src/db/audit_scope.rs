@@ -1,7 +1,7 @@
-//! Marks the audit entry of an administrative action when the action changes the database, in the same transaction.
+//! Marks an administrative action's audit entry in the same transaction as the action's first database write.
 //!
-//! The entry is stored in a task-local variable, not passed as an argument. An action may change data in many places,
-//! and none of them can forget the mark this way. A task that an action spawns does not inherit the entry.
+//! The entry is held in a task-local rather than passed as an argument, so none of the many places where an action
+//! writes can omit the mark. Spawned tasks do not inherit the entry.
 
 use std::sync::{
     Arc,
@@ -18,16 +18,17 @@ tokio::task_local! {
 /// An administrative action in progress.
 #[derive(Debug)]
 struct Action {
-    /// Id of its audit entry.
+    /// ID of the action's audit entry.
     entry: i64,
-    /// `true` if the entry is marked already.
+    /// Whether the mark has been committed.
     is_marked: AtomicBool,
 }
 
-/// Outcome of an audit entry between the action's first change and its end. It stays if the server stops in between.
+/// Provisional outcome between an action's first write and its completion. Remains in place if the node stops in
+/// between.
 pub(crate) const CHANGED: &str = "changed the database; whether it came to its end is not known";
 
-/// Runs `work` as the action with this audit entry.
+/// Runs `work` in the scope of the audit entry `entry`.
 pub(crate) async fn during<T>(entry: i64, work: impl Future<Output = T>) -> T {
     let action = Action {
         entry,
@@ -36,27 +37,27 @@ pub(crate) async fn during<T>(entry: i64, work: impl Future<Output = T>) -> T {
     ACTION.scope(Some(Arc::new(action)), work).await
 }
 
-/// Runs `work` outside of any action. Used for the audit log itself.
+/// Runs `work` outside any audit scope. Used for writes to the audit log itself.
 pub(crate) async fn outside<T>(work: impl Future<Output = T>) -> T {
     ACTION.scope(None, work).await
 }
 
-/// The current action, if its entry is not marked yet.
+/// Returns the current action if its entry has not been marked yet.
 fn unmarked() -> Option<Arc<Action>> {
     let action = ACTION.try_with(Clone::clone).ok().flatten();
     action.filter(|action| !action.is_marked.load(Ordering::Relaxed))
 }
 
-/// Returns `true` if a change made now has to mark an audit entry.
+/// Returns `true` if the next write must mark an audit entry.
 pub(super) fn needs_mark() -> bool {
     unmarked().is_some()
 }
 
-/// A mark that is written, but not committed yet.
+/// A mark that has been written but not yet committed.
 pub(super) struct Marked(Option<Arc<Action>>);
 
 impl Marked {
-    /// Call this after the commit.
+    /// Records that the transaction committed, so that later writes skip the mark.
     pub(super) fn committed(self) {
         if let Some(action) = self.0 {
             action.is_marked.store(true, Ordering::Relaxed);
@@ -64,10 +65,10 @@ impl Marked {
     }
 }
 
-/// Marks the audit entry of the current action in this transaction.
+/// Marks the current action's audit entry within `tx`.
 ///
 /// # Errors
-/// If the entry is missing or cannot be written. Then the change must not be committed either.
+/// Fails if the entry is missing or cannot be written, in which case the change must not be committed either.
 pub(super) async fn mark(tx: &mut Transaction) -> Result<Marked, StorageError> {
     const MARK: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
     let Some(action) = unmarked() else {

@@ -1,9 +1,13 @@
-//! Detection of commits that a failover has lost.
+//! Detects commits lost in a database failover.
 //!
-//! An asynchronous standby lacks the last commits of its primary. So a process remembers three of its latest writes, and
-//! looks for them on each new connection, before that is used: its heartbeat, which is at most a few seconds old; its last
-//! archived message; and its last change of a password or lock. The watcher of changes reports what was found
-//! (`cluster/changes`).
+//! An asynchronous standby may lack its primary's most recent commits. Each node therefore remembers three of its own
+//! writes and verifies them on every new connection before using it:
+//!
+//! - its heartbeat, which is at most a few seconds old;
+//! - its last archived message;
+//! - its last change to a password or account lock.
+//!
+//! The change watcher (`cluster/changes`) reports any loss.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -15,11 +19,11 @@ use super::connection::Connection;
 use super::connection_health::ConnectionHealth;
 use crate::{LogId, LogOwner, StorageError};
 
-/// A message or a change is looked for if the database has failed within this time after its commit. An older one may have been
-/// deleted on purpose.
+/// A message or login change is verified only if the database failed within this long after its commit. An older one
+/// may have been deleted deliberately.
 const AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The latest writes of this process.
+/// This node's most recent writes.
 #[derive(Default)]
 pub(crate) struct CommitMarks {
     marks: Mutex<Marks>,
@@ -28,36 +32,37 @@ pub(crate) struct CommitMarks {
 
 #[derive(Default, Clone, Copy)]
 struct Marks {
-    /// Id of this process in the registry, and the time of its heartbeat there.
+    /// This node's ID and its heartbeat time in the registry.
     heartbeat: Option<(i64, i64)>,
-    /// An archived message, its owner, and the time of its commit.
+    /// An archived message's ID, owner and commit time.
     message: Option<(LogId, LogOwner, Instant)>,
-    /// A row of `login_changes` that was written after its change: account, time in the row, and time of its commit.
+    /// Account ID, `changed_at` and commit time of a `login_changes` row, which is written after the change itself.
     login_change: Option<(i64, i64, Instant)>,
 }
 
 impl CommitMarks {
-    /// Notes the heartbeat of this process, as it was read from the registry.
+    /// Records this node's heartbeat as read back from the registry.
     pub(crate) fn set_heartbeat(&self, id: i64, at_millis: i64) {
         self.marks.lock().heartbeat = Some((id, at_millis));
     }
 
-    /// Notes an archived message that was just committed.
+    /// Records an archived message that was just committed.
     pub(crate) fn set_message(&self, id: LogId, owner: LogOwner) {
         self.marks.lock().message = Some((id, owner, Instant::now()));
     }
 
-    /// Notes a row of `login_changes` that was just committed.
+    /// Records a `login_changes` row that was just committed.
     pub(crate) fn set_login_change(&self, account: i64, at_millis: i64) {
         self.marks.lock().login_change = Some((account, at_millis, Instant::now()));
     }
 
-    /// Forgets the message if it belongs to an archive that is about to lose messages on purpose.
+    /// Clears the message mark if it belongs to `owner`. Call this before deleting from that archive, so that the
+    /// deletion is not mistaken for a loss.
     pub(crate) fn forget_message_of(&self, owner: LogOwner) {
         self.marks.lock().message.take_if(|(_, of, _)| *of == owner);
     }
 
-    /// Whether a write was missing that nobody has reported yet.
+    /// Returns whether a lost write has been detected but not yet reported.
     pub(crate) fn has_lost(&self) -> bool {
         self.has_lost.load(Ordering::Acquire)
     }
@@ -66,7 +71,7 @@ impl CommitMarks {
         self.has_lost.store(false, Ordering::Release);
     }
 
-    /// Looks for the writes on a new connection to the primary.
+    /// Verifies that the marked writes are visible on a new connection to the primary.
     pub(super) async fn check(
         &self,
         connection: &mut Connection,
@@ -78,6 +83,7 @@ impl CommitMarks {
             login_change,
         } = *self.marks.lock();
         let is_recent = |at: &Instant| health.has_failed_within(*at, AGE_MAX);
+        // Each query returns a row only if its write is missing.
         let mut missing = Vec::new();
         if let Some((id, at)) = heartbeat {
             missing.push(format!(
@@ -95,7 +101,7 @@ impl CommitMarks {
                 "SELECT id FROM {owners} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
             ));
         }
-        // The row is deleted after an hour.
+        // `login_changes` rows are deleted after an hour.
         let is_kept = |at: &Instant| at.elapsed() < Duration::from_mins(30);
         if let Some((account, time, _)) = login_change.filter(|(_, _, at)| is_recent(at) && is_kept(at)) {
             missing.push(format!(

@@ -1,4 +1,4 @@
-//! Opening a database, and the division of its connections.
+//! Opens a database and divides the connection budget between pools.
 
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -18,22 +18,22 @@ use super::{Db, requirements};
 use crate::options::Target;
 use crate::{DatabaseKind, Options, StorageError};
 
-/// Timeout for SQLite's write lock while another process holds it, such as a command beside the running server.
+/// Time to wait for SQLite's write lock while another process holds it, such as a CLI command run alongside the server.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Numbers of connections to a database server for each kind of work. Together they are [`Options::max_connections`].
+/// Number of database server connections per workload. The total is [`Options::max_connections`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Division {
     general: usize,
     /// For leases and the registry, which must never wait behind other work.
     cluster: usize,
-    /// For PostgreSQL's notifications. Without one, changes are found by polling.
+    /// For PostgreSQL's `LISTEN`. If zero, changes are detected by polling alone.
     pub(super) notifications: usize,
 }
 
 impl Division {
-    /// Connections for the writer of the message log.
+    /// Connections reserved for the message log writer.
     const LOG: usize = 1;
 
     fn of(kind: DatabaseKind, max: u32) -> Self {
@@ -49,7 +49,8 @@ impl Division {
 }
 
 impl Db {
-    /// Connects and checks the server's settings. Creates SQLite's file and directory if they are missing.
+    /// Connects and validates the database server's settings. For SQLite, creates the file and its directory if
+    /// necessary.
     pub(crate) async fn connect(options: &Options) -> Result<Self, StorageError> {
         let health = Arc::new(ConnectionHealth::default());
         let target: Target = options.url.parse()?;
@@ -82,12 +83,12 @@ impl Db {
         Ok(db)
     }
 
-    /// The same database, with the connections of the cluster. SQLite has no separate ones.
+    /// Returns a handle with a dedicated pool for cluster operations. SQLite keeps using the main pool.
     pub(crate) fn for_cluster(&self) -> Self {
         self.with_own_pool(Purpose::Cluster, self.division.cluster)
     }
 
-    /// The same database, with the connection of the log's writer. SQLite has no separate one.
+    /// Returns a handle with a dedicated connection for the log writer. SQLite keeps using the main pool.
     pub(crate) fn for_log(&self) -> Self {
         self.with_own_pool(Purpose::Log, Division::LOG)
     }
@@ -100,14 +101,16 @@ impl Db {
         db
     }
 
-    /// A further connection to SQLite's file, for one long transaction. `None` for other databases.
+    /// Creates a single-connection pool on the SQLite file for one long transaction. Returns `None` for other
+    /// databases.
     pub(super) fn own_sqlite_pool(&self, options: &Options) -> Option<Pool> {
         let source = Source::Sqlite(Box::new(file_options(&options.file()?)));
         Some(Pool::new(source, Purpose::General, 1, &self.health))
     }
 }
 
-/// SQLite ignores the busy timeout while it switches a new file to WAL mode, so this waits for the lock itself.
+/// Opens the first connection, retrying on `SQLITE_BUSY` because SQLite ignores the busy timeout while switching a new
+/// file to WAL mode.
 async fn open_first_connection(pool: &Pool) -> Result<(), StorageError> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
@@ -138,12 +141,12 @@ fn writer_options(path: &Path) -> SqliteConnectOptions {
     file_options(path)
         // 8 MiB (in KiB). Each account's latest messages are on a separate page, and these pages should stay cached.
         .pragma("cache_size", "-8192")
-        // Checkpoint after 16 MiB of log. Fewer checkpoints write the same pages less often.
+        // Checkpoint after 16 MiB of WAL, so that hot pages are rewritten less often.
         .pragma("wal_autocheckpoint", "4000")
 }
 
-/// Creates a missing file and directory with access for their owner only, because the database contains keys. SQLite
-/// uses the same permissions for its `-wal` and `-shm` files.
+/// Creates the file and its directory, if missing, with owner-only permissions because the database contains keys.
+/// SQLite gives its `-wal` and `-shm` files the same permissions.
 fn create_private_file(path: &Path) -> Result<(), StorageError> {
     let failed = |what: &Path, error: io::Error| {
         StorageError::Url(text!("cannot create {path}: {error}", path = what.display()))
@@ -176,7 +179,7 @@ mod tests {
                     notifications,
                 } = Division::of(kind, max);
                 assert_eq!(general + cluster + notifications + Division::LOG, max as usize);
-                // A migration asks for a second connection, and a backup keeps one for long.
+                // A migration needs a second connection, and a backup holds one for a long time.
                 assert!(general >= 2, "{max}");
             }
         }

@@ -1,4 +1,4 @@
-//! One connection to any of the three databases. Nothing here has a client-side timeout.
+//! A single connection to any supported database. Nothing in this module applies a client-side timeout.
 //!
 //! **Invariant:** the database server ends a session that holds locks once its client has been silent for five seconds.
 //! Otherwise a node that hangs or loses power would block the others. Only backups and full restores get longer.
@@ -42,28 +42,29 @@ const MYSQL_SESSION: &str = concat!(
      default_storage_engine = InnoDB, time_zone = '+00:00', ",
     // Keyset pagination needs keys to be sorted by their full length.
     "max_sort_length = 3072",
-    // Hearth times statements out itself, except in backups and migrations. Each server runs only its own comment.
+    // Hearth enforces its own statement timeouts, except in backups and migrations. MySQL and MariaDB each execute only
+    // their own versioned comment.
     " /*!80000 , max_execution_time = 0 */ /*M!100300 , max_statement_time = 0 */",
     // MariaDB's timeouts for idle transactions would take precedence over `wait_timeout`.
     " /*M!100300 , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, \
      idle_write_transaction_timeout = 0 */; ",
     "SET NAMES utf8mb4; ",
-    // As in PostgreSQL. REPEATABLE READ would lock gaps and read old data.
+    // Match PostgreSQL. REPEATABLE READ would take gap locks and return stale data.
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; ",
     allow_silence!()
 );
 
-/// The same for PostgreSQL. The driver sets the client encoding and the time zone.
+/// Session settings for PostgreSQL. The driver sets the client encoding and the time zone.
 const POSTGRES_SESSION: &str = concat!(
     "SET default_transaction_isolation = 'read committed'; ",
-    // Acknowledged means durable, unless the URL itself opts out. `local` leaves replication as it is.
+    // Acknowledged messages must be durable, unless the URL itself opts out. `local` does not affect replication.
     "SELECT set_config(name, 'local', false) FROM pg_settings \
      WHERE name = 'synchronous_commit' AND setting = 'off' AND source <> 'client'; ",
     "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'; ",
     limit_silence!(postgres, "SESSION")
 );
 
-/// Begins a transaction behind a pooler, where settings last no longer than that. It must return no rows.
+/// Begins a transaction behind a pooler, where settings must be reapplied per transaction. Must not return any rows.
 const POSTGRES_POOLED_BEGIN: &str = concat!(
     "BEGIN ISOLATION LEVEL READ COMMITTED; ",
     "SELECT 1 WHERE CASE WHEN current_setting('synchronous_commit') = 'off' \
@@ -71,13 +72,13 @@ const POSTGRES_POOLED_BEGIN: &str = concat!(
     limit_silence!(postgres, "LOCAL")
 );
 
-/// A connection of a driver.
+/// A driver-specific connection.
 pub(crate) enum Connection {
     Sqlite(SqliteConnection),
     Postgres {
         connection: PgConnection,
-        /// A pooler, such as PgBouncer, may give each transaction another connection to the database. Then settings
-        /// and prepared statements last only for a transaction.
+        /// Whether a pooler such as PgBouncer may route each transaction to a different server connection. If so,
+        /// settings and prepared statements last only for one transaction.
         has_pooler: bool,
     },
     Mysql(MySqlConnection),
@@ -90,7 +91,7 @@ pub(super) enum Wanted {
     Count,
 }
 
-/// Result of a statement. It has only the part that was [`Wanted`].
+/// A statement's result. Only the part selected by [`Wanted`] is populated.
 #[derive(Default)]
 pub(super) struct Answer {
     pub(super) rows: Vec<Row>,
@@ -98,32 +99,33 @@ pub(super) struct Answer {
     pub(super) count: u64,
 }
 
-/// Runs a query of any driver. (It is a macro because each driver has its own types.)
-macro_rules! answer {
+/// Runs a query on any driver. This is a macro because each driver has its own types.
+macro_rules! run_query {
     ($query:expr, $args:ident, $connection:ident, $wanted:ident, $row:path) => {{
-        let (query, mut answer) = (bind_all!($query, $args), Answer::default());
+        let query = bind_all!($query, $args);
+        let mut output = QueryOutput::default();
         match $wanted {
-            Wanted::Rows => answer.rows = query.fetch_all($connection).await?.into_iter().map($row).collect(),
-            Wanted::Count => answer.count = query.execute($connection).await?.rows_affected(),
+            Fetch::Rows => output.rows = query.fetch_all($connection).await?.into_iter().map($row).collect(),
+            Fetch::Count => output.count = query.execute($connection).await?.rows_affected(),
         }
-        answer
+        output
     }};
 }
 
 impl Connection {
-    /// Runs a statement. Behind a pooler, it must be in a transaction.
+    /// Runs a statement. Behind a pooler, this must be called inside a transaction.
     pub(super) async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, sqlx::Error> {
         Ok(match self {
-            Self::Sqlite(connection) => answer!(sqlx::query(sql.sqlite()), args, connection, wanted, Row::Sqlite),
+            Self::Sqlite(connection) => run_query!(sqlx::query(sql.sqlite()), args, connection, wanted, Row::Sqlite),
             Self::Postgres { connection, has_pooler } => {
                 let query = sqlx::query(sql.postgres()).persistent(!*has_pooler);
-                answer!(query, args, connection, wanted, Row::Postgres)
+                run_query!(query, args, connection, wanted, Row::Postgres)
             }
-            Self::Mysql(connection) => answer!(sqlx::query(sql.mysql()), args, connection, wanted, Row::Mysql),
+            Self::Mysql(connection) => run_query!(sqlx::query(sql.mysql()), args, connection, wanted, Row::Mysql),
         })
     }
 
-    /// Runs statements without parameters, separated by semicolons.
+    /// Runs semicolon-separated statements that take no parameters.
     pub(super) async fn script(&mut self, sql: &'static str) -> Result<(), sqlx::Error> {
         match self {
             Self::Sqlite(connection) => connection.execute(sql).await.map(drop),
@@ -132,7 +134,7 @@ impl Connection {
         }
     }
 
-    /// Runs a script that only some database servers understand.
+    /// Runs a script that only some database servers support, ignoring any error that the server reports.
     pub(super) async fn optional_script(&mut self, sql: &'static str) -> Result<(), sqlx::Error> {
         match self.script(sql).await {
             Err(error) if error.as_database_error().is_some() => Ok(()),
@@ -140,7 +142,8 @@ impl Connection {
         }
     }
 
-    /// Reads the first row of a query without parameters. It is not prepared, so it needs no transaction.
+    /// Reads the first row of a query without parameters. The query is not prepared, so it needs no transaction even
+    /// behind a pooler.
     pub(super) async fn first_row(&mut self, sql: impl sqlx::SqlSafeStr) -> Result<Option<Row>, sqlx::Error> {
         let sql = sql.into_sql_str();
         Ok(match self {
@@ -150,21 +153,21 @@ impl Connection {
         })
     }
 
-    /// Makes the settings of a new connection to a database server.
+    /// Applies the session settings to a new connection.
     pub(super) async fn configure(&mut self) -> Result<(), sqlx::Error> {
         match self {
             Self::Sqlite(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
             Self::Postgres { .. } => {
-                // Compiling takes longer than any of our statements.
+                // JIT compilation takes longer than any of our statements.
                 self.optional_script("SET jit = off").await?;
-                // Otherwise a statement that waits for a lock keeps its connection after we have closed it.
+                // Otherwise a statement blocked on a lock keeps its server connection after we disconnect.
                 self.optional_script("SET client_connection_check_interval = '500ms'")
                     .await?;
                 self.script(POSTGRES_SESSION).await
             }
             Self::Mysql(_) => {
                 self.script(MYSQL_SESSION).await?;
-                // Galera: a read sees all that was committed before it, also on other members.
+                // Galera: make reads see all earlier commits, including those on other members.
                 self.optional_script("SET SESSION wsrep_sync_wait = 3").await
             }
         }
@@ -179,10 +182,10 @@ impl Connection {
         }
     }
 
-    /// The script that starts a transaction.
+    /// Returns the script that begins a transaction.
     pub(super) fn begin_script(&self) -> &'static str {
         match self {
-            // IMMEDIATE waits for the write lock now; otherwise the first write could fail.
+            // IMMEDIATE takes the write lock up front. Otherwise the first write could fail.
             Self::Sqlite(_) => "BEGIN IMMEDIATE",
             Self::Postgres { has_pooler: true, .. } => POSTGRES_POOLED_BEGIN,
             Self::Postgres { .. } => "BEGIN",
@@ -190,7 +193,7 @@ impl Connection {
         }
     }
 
-    /// The script that starts a transaction which reads a consistent snapshot.
+    /// Returns the script that begins a transaction with a consistent snapshot.
     pub(super) fn begin_snapshot_script(&self) -> &'static str {
         match self {
             Self::Sqlite(_) => "BEGIN",
@@ -205,7 +208,7 @@ impl Connection {
         }
     }
 
-    /// The script that commits a transaction.
+    /// Returns the script that commits a transaction.
     pub(super) fn commit_script(&self) -> &'static str {
         match self {
             Self::Sqlite(_) | Self::Postgres { .. } => "COMMIT",
@@ -213,11 +216,11 @@ impl Connection {
         }
     }
 
-    /// Rolls back the transaction. After an error the connection must be discarded: the error may belong to a cancelled
+    /// Rolls back the transaction. After an error the connection must be discarded: the error may belong to a canceled
     /// statement, in which case the driver has not sent the rollback.
     pub(super) async fn roll_back(&mut self) -> Result<(), sqlx::Error> {
         match self {
-            // SQLite reports an error if the transaction has ended by itself.
+            // SQLite reports an error if it has already ended the transaction.
             Self::Sqlite(_) => self.optional_script("ROLLBACK").await,
             Self::Postgres { .. } => self.script("ROLLBACK").await,
             Self::Mysql(_) => self.script(concat!("ROLLBACK; ", allow_silence!())).await,
@@ -228,7 +231,7 @@ impl Connection {
         matches!(self, Self::Postgres { has_pooler: true, .. })
     }
 
-    /// Waits for the results of cancelled statements, and tests the connection.
+    /// Drains the results of canceled statements and checks that the connection is alive.
     pub(super) async fn ping(&mut self) -> Result<(), sqlx::Error> {
         match self {
             Self::Sqlite(connection) => connection.ping().await,
@@ -237,7 +240,7 @@ impl Connection {
         }
     }
 
-    /// Ends the connection in order.
+    /// Closes the connection gracefully.
     pub(super) async fn close(self) -> Result<(), sqlx::Error> {
         match self {
             Self::Sqlite(connection) => connection.close().await,

@@ -1,4 +1,4 @@
-//! Detection of broken connections and of database outages, and timeouts for statements.
+//! Statement timeouts, and detection of broken connections and database outages.
 
 use std::future::{Future, pending};
 use std::io;
@@ -11,33 +11,33 @@ use tokio::time::{sleep, timeout};
 
 use crate::StorageError;
 
-/// Idle time after which a connection is tested before use. A firewall may have closed it.
+/// Idle time after which a connection is pinged before use, in case a firewall has closed it.
 const TRUSTED_IDLE_MAX: Duration = Duration::from_secs(10);
-/// Time after a timeout for which the database counts as away, unless it answers. A server asks it more often than that.
+/// Time for which a timeout marks the database as unavailable, unless it responds sooner. A running node queries it
+/// more often than this.
 const AWAY_MAX: Duration = Duration::from_secs(5);
-/// Timeout for a statement.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time after which a statement is also watched for an outage that ended meanwhile.
+/// Time after which a pending statement also starts watching for the end of an outage.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
-/// Time for a database that is available again to answer statements from before. After it they are cancelled.
+/// Grace period after an outage, during which earlier statements may still complete before being canceled.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Stores the time of the last failure. Connections that have been idle since then are tested before use.
+/// Tracks database failures and outages. Connections that have been idle since the last failure are pinged before use.
 ///
-/// Statements that were sent during an outage are cancelled soon after its end. TCP repeats lost packets at growing
-/// intervals, so their answers could otherwise take as long again as the outage itself.
+/// Statements sent during an outage are canceled soon after it ends. Because of TCP's retransmission backoff, their
+/// responses could otherwise be delayed by as long as the outage itself lasted.
 #[derive(Debug)]
 pub(super) struct ConnectionHealth {
     started: Instant,
-    /// Time of the last failure: milliseconds since `started`, plus one; 0 for never.
+    /// Time of the last failure, as milliseconds since `started` plus one, or 0 if there was none.
     failed: AtomicU64,
-    /// Time of the first failure after an answer, in the same way.
+    /// Start of the latest run of consecutive failures, encoded like `last_failure`.
     first_failed: AtomicU64,
-    /// Time of the last timeout without an answer, in milliseconds since `started`.
+    /// Time of the last timeout during which no response arrived, in milliseconds since `started`.
     timed_out: AtomicU64,
-    /// Time of the last answer, in milliseconds since `started`.
+    /// Time of the last response, in milliseconds since `started`.
     answered: AtomicU64,
-    /// `true` after a timeout during which no other statement was answered.
+    /// Set by a timeout during which no other statement got a response, and cleared by the next response.
     is_unreachable: AtomicBool,
     /// Number of outages that have ended.
     recoveries: watch::Sender<u64>,
@@ -66,7 +66,7 @@ impl ConnectionHealth {
         }
     }
 
-    /// Records a timeout of a statement that started at `since`.
+    /// Records that a statement started at `since` has timed out.
     pub(super) fn record_timeout(&self, since: Instant) {
         self.record_failure();
         if self.answered.load(Ordering::Acquire) <= self.millis(since) {
@@ -75,7 +75,7 @@ impl ConnectionHealth {
         }
     }
 
-    /// Records an answer from the database.
+    /// Records a response from the database, which ends any outage.
     fn record_answer(&self) {
         self.answered.store(self.millis(Instant::now()), Ordering::Release);
         if self.is_unreachable.load(Ordering::Acquire) && self.is_unreachable.swap(false, Ordering::AcqRel) {
@@ -83,26 +83,26 @@ impl ConnectionHealth {
         }
     }
 
-    /// Records that the database can be reached again, perhaps on another host.
+    /// Records that the database is reachable again, possibly at a different endpoint.
     pub(super) fn record_recovery(&self) {
         self.failed.store(self.millis(Instant::now()) + 1, Ordering::Release);
         self.recoveries.send_modify(|recoveries| *recoveries += 1);
     }
 
-    /// Returns `true` if a connection with this idle time should be tested before use.
+    /// Returns `true` if a connection that has been idle for `idle` should be pinged before use.
     pub(super) fn needs_test(&self, idle: Duration) -> bool {
         let failed = self.failed.load(Ordering::Acquire);
         let idle_since = Instant::now().checked_sub(idle).unwrap_or(self.started);
         idle > TRUSTED_IDLE_MAX || (failed > 0 && self.millis(idle_since) <= failed)
     }
 
-    /// Returns `true` if the database has answered nothing for seconds, although it was asked.
+    /// Returns `true` if queries have gone without a response for several seconds.
     pub(super) fn is_away(&self) -> bool {
         self.is_unreachable.load(Ordering::Acquire)
             && self.started.elapsed() < Duration::from_millis(self.timed_out.load(Ordering::Acquire)) + AWAY_MAX
     }
 
-    /// Returns `true` if the last series of failures began in this period.
+    /// Returns `true` if the latest run of failures began within `period` after `from`.
     pub(super) fn has_failed_within(&self, from: Instant, period: Duration) -> bool {
         (self.millis(from) + 1..=self.millis(from + period)).contains(&self.first_failed.load(Ordering::Acquire))
     }
@@ -121,7 +121,7 @@ impl ConnectionHealth {
                     result = &mut work => result,
                     () = self.recovered_without_answer(before) => Err(unanswered()),
                     () = sleep(STATEMENT_TIMEOUT - SLOW_AFTER) => {
-                        return Err(StorageError::timed_out("no answer within 30 seconds"));
+                        return Err(StorageError::timed_out("no response within 30 seconds"));
                     }
                 },
             };
@@ -132,8 +132,7 @@ impl ConnectionHealth {
         }
     }
 
-    /// Waits until an outage has ended and [`CATCH_UP_TIMEOUT`] has passed. `before` is the earlier number of
-    /// recoveries.
+    /// Waits until the recovery count differs from `before`, and then for [`CATCH_UP_TIMEOUT`].
     async fn recovered_without_answer(&self, before: u64) {
         let mut recoveries = self.recoveries.subscribe();
         if recoveries.wait_for(|recoveries| *recoveries != before).await.is_err() {
@@ -147,9 +146,9 @@ impl ConnectionHealth {
     }
 }
 
-/// Reported as a broken connection, so that the statement runs again on another one.
+/// Returns an I/O error, which counts as a broken connection and so causes a retry on another one.
 fn unanswered() -> sqlx::Error {
-    let text = "the database is reachable again, but did not answer a statement sent before the outage";
+    let text = "the database is reachable again, but did not respond to a statement sent before the outage";
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, text))
 }
 
@@ -186,7 +185,7 @@ mod tests {
         health.record_answer();
         health.record_timeout(since);
         health.record_answer();
-        assert_eq!(recoveries(), 0, "other statements were answered in the meantime");
+        assert_eq!(recoveries(), 0, "no outage while other statements get responses");
         health.answered.store(health.millis(since), Ordering::Release);
         health.record_timeout(since);
         health.record_answer();
@@ -210,10 +209,10 @@ mod tests {
             }),
             recovery
         );
-        let lost = lost.expect_err("cancelled");
-        assert!(lost.is_broken_connection(), "it can be retried: {lost}");
-        late.expect("answered");
-        let never = unanswered().await.expect_err("timed out");
+        let lost = lost.expect_err("statement should be canceled");
+        assert!(lost.is_broken_connection(), "error should be retryable: {lost}");
+        late.expect("statement should complete within the grace period");
+        let never = unanswered().await.expect_err("statement should time out");
         assert!(!never.is_broken_connection(), "{never}");
     }
 }

@@ -50,7 +50,8 @@ async fn read_confirmed<T, F: Future<Output = Result<Vec<T>, StorageError>>>(
     Ok(rows)
 }
 
-/// Whether `current` has every key of `previous`, except those that newer rows have pushed past the `LIMIT`.
+/// Returns whether `current` contains every key in `previous`, except those that newer rows have pushed past the
+/// `LIMIT`.
 fn covers(current: &[i64], previous: &[i64]) -> bool {
     let mut in_range = previous.iter().filter(|key| Some(*key) >= current.last());
     current.len() >= previous.len() && in_range.all(|key| current.binary_search_by(|other| key.cmp(other)).is_ok())
@@ -63,7 +64,7 @@ mod tests {
     /// Checks that `read_confirmed` consumes exactly these reads and returns the last.
     async fn assert_reads(reads: &[&[i64]]) {
         let mut remaining = reads.iter();
-        let read = || std::future::ready(Ok(remaining.next().expect("no further read").to_vec()));
+        let read = || std::future::ready(Ok(remaining.next().expect("unexpected extra read").to_vec()));
         let rows = read_confirmed(read, |key| Ok(*key)).await.expect("reads succeed");
         assert_eq!(rows, reads[reads.len() - 1]);
         assert_eq!(remaining.len(), 0, "{reads:?}");

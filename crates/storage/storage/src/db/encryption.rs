@@ -1,5 +1,7 @@
-//! Encryption of the connections to database servers. A server on another machine must have a trusted certificate,
-//! unless the URL says otherwise. On this machine, encryption is optional.
+//! TLS policy for database connections.
+//!
+//! A database server on another machine must present a trusted certificate unless the URL sets a TLS mode. For local
+//! connections, TLS is optional.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,7 +14,7 @@ use sqlx::{ConnectOptions as _, Executor as _, MySqlConnection, Row as _};
 
 use crate::{DatabaseKind, StorageError};
 
-/// URL parameters with an example value, for error messages.
+/// Example URL parameters to suggest in error messages.
 struct Parameters {
     no_encryption: &'static str,
     any_certificate: &'static str,
@@ -33,7 +35,7 @@ const MYSQL: Parameters = Parameters {
     authority: "ssl-ca=/etc/hearth/database-ca.pem",
 };
 
-/// Requires a trusted certificate of a PostgreSQL server on another machine, unless the URL has another mode.
+/// Defaults to `verify-full` for a non-local PostgreSQL server, unless the URL sets a TLS mode.
 pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
     let is_local = options.get_socket().is_some() || is_this_machine(&host);
@@ -45,7 +47,7 @@ pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions
     }
 }
 
-/// Requires a trusted certificate of a MySQL or MariaDB server on another machine, unless the URL has another mode.
+/// Defaults to `VERIFY_IDENTITY` for a non-local MySQL or MariaDB server, unless the URL sets a TLS mode.
 pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
     let is_local = options.get_socket().is_some() || is_this_machine(&host);
@@ -57,12 +59,12 @@ pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOpti
     }
 }
 
-/// A MySQL login that works only until the server's password cache is emptied.
+/// The MySQL login would stop working once the server's password cache is flushed.
 #[derive(Debug, thiserror::Error)]
 #[error("caching_sha2_password over a Unix socket requires TLS")]
 struct SocketNeedsTls;
 
-/// Connects to MySQL or MariaDB, unless the same login would fail after a restart of the server.
+/// Connects to MySQL or MariaDB, rejecting a login that would fail after the database server restarts.
 ///
 /// COMPAT(sqlx, 0.9): without TLS the driver always encrypts the password with RSA, but on a Unix socket MySQL expects
 /// it in clear text.
@@ -77,7 +79,7 @@ pub(crate) async fn connect_mysql(options: &MySqlConnectOptions) -> Result<MySql
 async fn needs_password_cache(connection: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
     let user = match connection.fetch_one("SHOW CREATE USER CURRENT_USER()").await {
         Ok(user) => user,
-        // Proxies and old servers do not know this statement.
+        // Proxies and old servers do not support this statement.
         Err(sqlx::Error::Database(_)) => return Ok(false),
         Err(error) => return Err(error),
     };
@@ -91,12 +93,13 @@ async fn needs_password_cache(connection: &mut MySqlConnection) -> Result<bool, 
     Ok(cipher.is_empty())
 }
 
-/// An IPv6 address has brackets in a URL only.
+/// Strips the brackets that enclose an IPv6 address in a URL.
 fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// Returns whether nobody else can read the connection. A path is the directory of a Unix socket.
+/// Returns whether connections to `host` stay on this machine and so cannot be intercepted. An absolute path names a
+/// Unix socket directory.
 fn is_this_machine(host: &str) -> bool {
     let is_loopback = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     is_loopback || host.eq_ignore_ascii_case("localhost") || Path::new(host).is_absolute()
@@ -110,8 +113,8 @@ fn has_mode(url: &str) -> bool {
     names.any(|name| ["sslmode", "ssl-mode"].contains(&name))
 }
 
-/// Explains why the first connection to a database server failed. If the reason is the encryption, the message says
-/// what to write into the URL.
+/// Converts an error from the initial connection attempt. For TLS problems, the message suggests a URL parameter that
+/// fixes them.
 pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError {
     let parameters = match DatabaseKind::of(url) {
         Some(DatabaseKind::Mysql) => MYSQL,
@@ -130,23 +133,22 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
             why = why.message()
         ),
         sqlx::Error::Tls(why) if why.to_string().contains("does not support TLS") => text!(
-            "the database server {host} does not offer encryption (TLS), so others could read passwords and messages \
-             in transit. Turn on TLS on the database server. If nobody can read that network, you can add \
-             {parameter} to the end of the URL instead",
+            "the database server {host} does not support TLS, so passwords and messages could be intercepted. \
+             Enable TLS on the database server or, if the network is trusted, add {parameter} to the end of the URL",
             parameter = added(parameters.no_encryption)
         ),
         sqlx::Error::Tls(why) => text!(
-            "the connection to the database cannot be encrypted: {why}",
+            "failed to establish TLS with the database: {why}",
             why = why.to_string()
         ),
         sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData && is_about_name(why) => text!(
-            "the certificate of the database server {host} is for another name ({why}): use that name in the URL, or \
-             add {parameter} to its end",
+            "the database server {host} presented a certificate for a different hostname ({why}): use that \
+             hostname in the URL, or add {parameter} to the end of the URL",
             parameter = added(parameters.any_name)
         ),
         sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData => text!(
-            "the certificate of the database server {host} is not trusted ({why}): add {authority} to the end of the \
-             URL, with the file of its certificate authority; or accept every certificate with {any}",
+            "the database server {host} presented an untrusted certificate ({why}): add {authority} to the end of \
+             the URL, using the path of its CA certificate, or skip certificate verification with {any}",
             authority = added(parameters.authority),
             any = added(parameters.any_certificate)
         ),
@@ -162,7 +164,7 @@ fn is_access_denied(error: &sqlx::Error) -> bool {
     error.is_some_and(|error| error.number() == 1045)
 }
 
-/// Returns whether a certificate was refused because of the name in it.
+/// Returns whether certificate verification failed because of a hostname mismatch.
 fn is_about_name(error: &io::Error) -> bool {
     let message = error.to_string();
     message.contains("not valid for name") || message.contains("NotValidForName")
@@ -208,7 +210,7 @@ mod tests {
         ] {
             assert_eq!(mode(url), expected, "{url}");
         }
-        // PostgreSQL's default is in the environment.
+        // PostgreSQL's default mode depends on the environment.
         let local = mode("postgres://h@localhost/x");
         for url in [
             "postgres://h@127.0.0.1/x",
@@ -226,7 +228,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
             while let Ok((mut stream, _)) = listener.accept() {
-                // SSLRequest: length and code. The answer N means no.
+                // Read the SSLRequest (length and code), then reply `N` to decline TLS.
                 let _ = stream.read_exact(&mut [0; 8]);
                 let _ = stream.write_all(b"N");
             }

@@ -2,9 +2,9 @@
 //!
 //! **Invariant:** no write reaches a database server process until every ID sequence has been advanced for it.
 //!
-//! A promoted asynchronous standby would reissue the IDs of the rows it never received, and whatever still refers to a
-//! lost row (a queued message, a running room, a client's roster cache) would then refer to a stranger's. Nothing may be
-//! left that remembers the loss, so this module does not try to detect one. Commits can only be lost when the server
+//! A promoted asynchronous standby would reissue the IDs of rows it never received, and any remaining reference to a
+//! lost row (a queued message, a running room, a client's roster cache) would then point at unrelated data. A loss may
+//! leave no evidence, so this module does not try to detect one. Commits can only be lost when the database server
 //! process (the *instance*) changes, and each such change starts a new *epoch*:
 //!
 //! 1. Every new connection compares its instance with the one recorded in `database_epoch`.
@@ -13,7 +13,7 @@
 //! 3. Connections that can outlive a promotion are handled separately: those to a standby are made read-only, and those
 //!    through a pooler check the instance whenever they begin a transaction.
 //!
-//! The gap is random because a second failover may lose the transaction of step 2 as well.
+//! Sequences advance by a random gap, because a second failover may lose the transaction from step 2 as well.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,8 +24,7 @@ use super::connection::{Connection, Wanted};
 use super::{Db, Sql, args};
 use crate::StorageError;
 
-/// Every column whose values the database generates, as `(table, column)`. The storage contract checks this list against
-/// the schema.
+/// Every auto-increment column, as `(table, column)`. The storage contract tests check this list against the schema.
 const GENERATED_COLUMNS: &[(&str, &str)] = &[
     ("hosts", "id"),
     ("accounts", "id"),
@@ -60,7 +59,7 @@ pub(super) struct Epoch {
     current: Mutex<Recorded>,
 }
 
-/// The row of `database_epoch`.
+/// The single row in `database_epoch`.
 #[derive(Default)]
 struct Recorded {
     instance: String,
@@ -79,7 +78,8 @@ impl Db {
         self.pool.acquire().await.map(drop)
     }
 
-    /// Makes the next start begin a new epoch. A restore discards commits without changing the instance.
+    /// Forces a new epoch at the next startup. Needed after a restore, which discards commits without changing the
+    /// instance.
     pub(crate) async fn end_epoch(&self) -> Result<(), StorageError> {
         self.execute("UPDATE database_epoch SET instance = '' WHERE id = 1", args![])
             .await
@@ -145,7 +145,7 @@ async fn galera_instance(connection: &mut Connection) -> Result<String, StorageE
 async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result<(Recorded, String), StorageError> {
     let sql = format!("SELECT instance, version_floor, {instance} FROM database_epoch WHERE id = 1 {lock}");
     let row = connection.first_row(AssertSqlSafe(sql)).await?;
-    let row = row.ok_or_else(|| StorageError::corrupt("the table database_epoch is empty"))?;
+    let row = row.ok_or_else(|| StorageError::corrupt("the database_epoch table is empty"))?;
     let recorded = Recorded {
         instance: row.text(0)?,
         version_floor: row.int(1)?,
@@ -218,10 +218,10 @@ fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
     )
 }
 
-/// Administrators read node IDs, so their gap is smaller.
+/// Returns a random gap for node IDs. It is smaller than other gaps because administrators have to read these IDs.
 ///
-/// Stanza IDs consist of the time and a node ID's low 12 bits, so those bits are what keeps them unique if the clock steps
-/// back. They advance by only a few hundred, in order not to wrap around to those of a running node.
+/// A stanza ID combines the time with the node ID's low 12 bits, so those bits keep it unique if the clock steps back.
+/// They advance by only a few hundred, to avoid wrapping around and colliding with a running node.
 fn node_id_gap() -> i64 {
     let [high, low] = base::random::bytes().map(i64::from);
     ((4 + high) << 12) + 100 + low

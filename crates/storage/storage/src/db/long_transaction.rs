@@ -1,4 +1,4 @@
-//! Transactions of any length, for migrations and copies of the whole database. Their statements have no timeout.
+//! Transactions without statement timeouts, for migrations, backups and restores.
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
@@ -9,25 +9,25 @@ use super::sql::numbered;
 use super::{Connection, Db, Pool, Row, Value, bind_all, check_texts};
 use crate::{DatabaseKind, Options, StorageError};
 
-/// Kind of a [`LongTransaction`].
+/// Access mode of a [`LongTransaction`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Reads the database as it is at the first statement, while others write.
+    /// Reads a snapshot taken at the first statement, without blocking writers.
     Read,
-    /// Writes.
+    /// Reads and writes.
     Write,
 }
 
-/// A transaction without statement timeouts. If it is dropped without [`LongTransaction::commit`], it is rolled back.
+/// A transaction without statement timeouts. Rolls back if dropped without [`LongTransaction::commit`].
 pub(crate) struct LongTransaction {
     connection: Pooled,
-    /// The pool of its own connection to SQLite, if it has one.
+    /// The pool behind this transaction's dedicated SQLite connection, if any.
     own: Option<Pool>,
 }
 
 impl LongTransaction {
-    /// Starts a transaction that may pause for up to an hour, so it must lock nothing that running nodes need. With
-    /// SQLite it has a connection of its own, so that other work does not wait.
+    /// Begins a transaction that may sit idle for up to an hour, and so must not lock anything that running nodes need.
+    /// On SQLite it uses a dedicated connection to avoid blocking other work.
     pub(crate) async fn begin(db: &Db, options: &Options, access: Access) -> Result<Self, StorageError> {
         const POSTGRES: &str =
             "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'";
@@ -43,7 +43,7 @@ impl LongTransaction {
                 tx.connection.use_once();
                 let connection = tx.connection.connection();
                 connection.script(MYSQL).await?;
-                // MySQL caches the statistics of tables, which have the last ids. MariaDB does not.
+                // Unlike MariaDB, MySQL caches table statistics, which include the `AUTO_INCREMENT` values.
                 connection
                     .optional_script("SET SESSION information_schema_stats_expiry = 0")
                     .await?;
@@ -52,7 +52,8 @@ impl LongTransaction {
         Ok(tx)
     }
 
-    /// Starts a transaction that the database ends, like any other, if this process hangs between two statements.
+    /// Begins a transaction with the usual idle timeout, so the database aborts it if this process hangs between
+    /// statements.
     pub(crate) async fn on_pool(db: &Db, access: Access) -> Result<Self, StorageError> {
         Self::on(&db.pool, access).await
     }
@@ -65,7 +66,7 @@ impl LongTransaction {
         };
         connection.begin(script).await?;
         if matches!(connection.connection(), Connection::Postgres { .. }) {
-            // `transaction_timeout` exists since PostgreSQL 17.
+            // `transaction_timeout` was added in PostgreSQL 17.
             const NO_TIMEOUTS: &str = "SELECT set_config(name, '0', true) FROM pg_settings \
                                        WHERE name IN ('statement_timeout', 'transaction_timeout')";
             connection.connection().script(NO_TIMEOUTS).await?;
@@ -73,12 +74,12 @@ impl LongTransaction {
         Ok(Self { connection, own: None })
     }
 
-    /// Runs statements without parameters, separated by semicolons.
+    /// Runs semicolon-separated statements that take no parameters.
     pub(crate) async fn execute_script(&mut self, sql: &'static str) -> Result<(), StorageError> {
         Ok(self.connection.connection().script(sql).await?)
     }
 
-    /// Runs a statement with `?` for each parameter. Names in it must come from this program.
+    /// Runs a statement with `?` placeholders. `sql` must not contain untrusted identifiers.
     pub(crate) async fn execute(&mut self, sql: String, args: &[Value<'_>]) -> Result<u64, StorageError> {
         check_texts(args)?;
         Ok(match self.connection.connection() {
@@ -97,7 +98,7 @@ impl LongTransaction {
         })
     }
 
-    /// Reads any number of rows, some at a time. Names in the statement must come from this program.
+    /// Streams a result set of any size. `sql` must not contain untrusted identifiers.
     pub(crate) fn stream(&mut self, sql: String) -> BoxStream<'_, Result<Row, StorageError>> {
         let sql = AssertSqlSafe(sql);
         match self.connection.connection() {
@@ -109,7 +110,7 @@ impl LongTransaction {
         }
     }
 
-    /// Reads a number. Names in the statement must come from this program.
+    /// Runs a query that returns a single integer. `sql` must not contain untrusted identifiers.
     pub(crate) async fn number(&mut self, sql: String) -> Result<i64, StorageError> {
         match self.stream(sql).try_next().await? {
             Some(row) => row.int(0),
@@ -117,20 +118,20 @@ impl LongTransaction {
         }
     }
 
-    /// Commits the transaction, and closes a connection of its own.
+    /// Commits the transaction and closes its dedicated connection, if any.
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
         let script = self.connection.connection().commit_script();
         self.execute_script(script).await?;
         self.connection.set_committed();
         drop(self.connection);
-        if let Some(own) = self.own {
-            own.close().await;
+        if let Some(pool) = self.own {
+            pool.close().await;
         }
         Ok(())
     }
 }
 
-/// Converts the driver's rows.
+/// Maps a driver-specific row stream to this crate's row and error types.
 fn converted<'a, R: 'a>(
     rows: BoxStream<'a, Result<R, sqlx::Error>>,
     convert: fn(R) -> Row,

@@ -1,22 +1,22 @@
-//! Statements for many rows. The database answers once for all of them.
+//! Multi-row statements, which process a chunk of rows in one round trip.
 
 use super::{Row, Sql, Transaction, Value};
 use crate::StorageError;
 
-/// Number of rows, or names, in one statement. The macro `many!` repeats as many.
+/// Number of rows or keys per statement. Must match the repeat count in `many!`.
 pub(crate) const AT_ONCE: usize = 25;
 
-/// Statements that add rows to a table; see `insert_rows!`.
+/// The single-row and multi-row forms of an `INSERT`, built by `insert_rows!`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InsertRows {
-    /// Adds one row.
+    /// Inserts one row.
     pub(crate) one: &'static str,
-    /// Adds [`AT_ONCE`] rows.
+    /// Inserts [`AT_ONCE`] rows.
     pub(crate) many: &'static str,
 }
 
 impl Transaction {
-    /// Adds rows with as few statements as possible.
+    /// Inserts rows in full chunks, then the remainder one at a time.
     pub(crate) async fn insert_rows<const COLUMNS: usize>(
         &mut self,
         statements: InsertRows,
@@ -32,8 +32,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Runs a statement with the parameters of `many!` rows, as often as these rows need. A short part repeats its last
-    /// row, so the statement must bear duplicates.
+    /// Runs a `many!` statement once per chunk of `rows`. A short chunk is padded by repeating its last row, so the
+    /// statement must tolerate duplicates.
     pub(crate) async fn execute_for_rows<const COLUMNS: usize>(
         &mut self,
         statement: Sql,
@@ -45,8 +45,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Reads the rows for many names. The statement ends with `many!("?")` in parentheses, for the names. `first` has
-    /// the values before them.
+    /// Runs a query once per chunk of `names` and concatenates the results. The statement must end with a parenthesized
+    /// `many!("?")` list, and `leading` supplies the parameters before that list.
     pub(crate) async fn rows_of_names(
         &mut self,
         statement: &'static str,
@@ -56,7 +56,7 @@ impl Transaction {
         let mut rows = Vec::new();
         for some in names.chunks(AT_ONCE) {
             let mut values = first.to_vec();
-            // A short chunk repeats its last name, so that one prepared statement is enough.
+            // Pad a short chunk by repeating its last name, so that one prepared statement suffices.
             values.extend((0..AT_ONCE).map(|index| Value::from(some[index.min(some.len() - 1)])));
             rows.extend(self.rows(statement, &values).await?);
         }
@@ -64,12 +64,12 @@ impl Transaction {
     }
 }
 
-/// The parameters of `many!` rows. If there are fewer, the last one is repeated.
+/// Flattens `rows` into the parameters for a `many!` statement, repeating the last row to fill the chunk.
 pub(crate) fn padded<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
     (0..AT_ONCE).flat_map(|index| rows[index.min(rows.len() - 1)]).collect()
 }
 
-/// Repeats a part of a statement 25 times, with commas or another text between.
+/// Repeats an SQL fragment 25 times, separated by commas or the given separator.
 macro_rules! many {
     (@five $part:expr, $between:literal) => {
         concat!($part, $between, $part, $between, $part, $between, $part, $between, $part)
@@ -82,7 +82,7 @@ macro_rules! many {
     };
 }
 
-/// Builds [`InsertRows`] from the beginning of the statement and the parameters of one row in parentheses.
+/// Builds [`InsertRows`] from an `INSERT … VALUES` prefix and one row's parenthesized placeholders.
 macro_rules! insert_rows {
     ($into:expr, $row:expr) => {
         $crate::db::InsertRows {
@@ -92,10 +92,10 @@ macro_rules! insert_rows {
     };
 }
 
-/// Builds a statement for [`Transaction::execute_for_rows`] that adds those rows whose `id` is not in the table yet.
+/// Builds an `INSERT` for [`Transaction::execute_for_rows`] that skips rows whose `id` already exists.
 macro_rules! insert_missing {
     ($into:expr, $row:expr) => {
-        $crate::db::Sql::differing(
+        $crate::db::Sql::with_mysql(
             concat!($into, $crate::db::many!($row), " ON CONFLICT (id) DO NOTHING"),
             concat!($into, $crate::db::many!($row), " ON DUPLICATE KEY UPDATE id = id"),
         )

@@ -1,8 +1,8 @@
-//! Common interface to the three databases.
+//! Common interface to SQLite, PostgreSQL and MySQL/MariaDB.
 //!
-//! Other modules write each statement once, with `?` for its parameters, and read the rows by column position. If MySQL
-//! needs another wording, the module adds it (see [`Sql`]). The native drivers are used, so that frequent statements
-//! can use special features of each database.
+//! Other modules write each statement once, with `?` placeholders, and read rows by column position. Where MySQL's
+//! syntax differs, they supply a variant (see [`Sql`]). We use the native drivers so that hot statements can take
+//! advantage of database-specific features.
 
 pub(crate) mod audit_scope;
 mod commit_marks;
@@ -49,31 +49,30 @@ use connection::{Answer, Wanted};
 use connection_health::ConnectionHealth;
 use pool::Source;
 
-/// Interval for checking whether the database is away.
+/// Polling interval while waiting for a database outage.
 const AWAY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// An open database. Clones share it.
+/// Handle to an open database. Clones share the same pools.
 #[derive(Clone)]
 pub(crate) struct Db {
     kind: DatabaseKind,
-    /// With SQLite, the one connection that writes.
+    /// The main pool. For SQLite, this holds the single writer connection.
     pub(crate) pool: Pool,
-    /// Connections that read SQLite's file while the other one writes (WAL).
+    /// SQLite reader connections, which WAL mode lets run concurrently with the writer.
     pub(crate) readers: Option<Pool>,
     division: Division,
     health: Arc<ConnectionHealth>,
     pub(crate) stats: Arc<QueryStats>,
-    /// Signals that this process or another one has changed data that others watch.
+    /// Signaled when any process changes watched data.
     changed: Arc<Notify>,
 }
 
 impl Db {
-    /// The kind of database.
     pub(crate) fn kind(&self) -> DatabaseKind {
         self.kind
     }
 
-    /// The hosts of a database server; `None` for SQLite.
+    /// Returns the primary tracker, or `None` for SQLite.
     pub(crate) fn primary(&self) -> Option<&Primary> {
         match self.pool.source() {
             Source::Sqlite(_) => None,
@@ -81,17 +80,19 @@ impl Db {
         }
     }
 
-    /// Runs a statement and returns the number of affected rows. It runs again if the connection breaks, so it must be
-    /// idempotent. All other statements need [`Db::execute_once`] or a [`Transaction`].
+    /// Runs a statement and returns the number of affected rows.
+    ///
+    /// The statement is retried if the connection breaks, so it must be idempotent. Otherwise use [`Db::execute_once`]
+    /// or a [`Transaction`].
     pub(crate) async fn execute(&self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<u64, StorageError> {
         if audit_scope::needs_mark() {
-            // Boxed because this rare case is large and would make every future larger.
+            // Boxed so that this rare path's large future does not bloat every caller's.
             return Box::pin(self.execute_with_audit_mark(sql.into(), args)).await;
         }
         Ok(self.query(&self.pool, sql.into(), args, Wanted::Count).await?.count)
     }
 
-    /// Runs a statement that must not be repeated. It belongs to no administrative action.
+    /// Runs a non-idempotent statement without retrying. Never marks an audit entry.
     pub(crate) async fn execute_once(&self, sql: &'static str, args: &[Value<'_>]) -> Result<u64, StorageError> {
         check_texts(args)?;
         let (mut connection, started) = (self.pool.acquire().await?, Instant::now());
@@ -100,7 +101,7 @@ impl Db {
         Ok(result?.count)
     }
 
-    /// Runs a statement, and in the same transaction marks the audit entry as "changed the database".
+    /// Runs a statement and marks the current audit entry as changed, in one transaction.
     async fn execute_with_audit_mark(&self, sql: Sql, args: &[Value<'_>]) -> Result<u64, StorageError> {
         let mut tx = self.begin().await?;
         let affected = tx.execute(sql, args).await?;
@@ -110,7 +111,7 @@ impl Db {
         Ok(affected)
     }
 
-    /// Reads all rows. Callers limit their number with `LIMIT`, or by the number of rows that can be stored.
+    /// Reads all result rows. Callers must bound their number, either with `LIMIT` or by capping what can be stored.
     pub(crate) async fn rows(&self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
         let pool = self.readers.as_ref().unwrap_or(&self.pool);
         Ok(self.query(pool, sql.into(), args, Wanted::Rows).await?.rows)
@@ -121,8 +122,8 @@ impl Db {
         Ok(self.rows(sql, args).await?.into_iter().next())
     }
 
-    /// Runs a statement. It runs again on another connection if the first one turns out to be broken, as idle
-    /// connections sometimes are.
+    /// Runs a statement, retrying once on another connection if the first turns out to be broken, as idle ones
+    /// sometimes are.
     #[crate::boxed]
     async fn query(&self, pool: &Pool, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
         check_texts(args)?;
@@ -145,7 +146,7 @@ impl Db {
         result
     }
 
-    /// Repeats an idempotent write whose first attempt may have been committed without being replicated.
+    /// Retries an idempotent write whose first attempt may have been committed without being replicated.
     async fn retry_write(&self, sql: Sql, args: &[Value<'_>]) -> Result<Answer, StorageError> {
         let mut tx = self.begin().await?;
         let answer = tx.connection.query(sql, args, Wanted::Count).await?;
@@ -154,7 +155,7 @@ impl Db {
         Ok(answer)
     }
 
-    /// Starts a transaction. If it is dropped without [`Transaction::commit`], it is rolled back.
+    /// Begins a transaction, which rolls back if dropped without [`Transaction::commit`].
     #[crate::boxed]
     pub(crate) async fn begin(&self) -> Result<Transaction, StorageError> {
         let (started, mut may_retry) = (Instant::now(), true);
@@ -179,8 +180,8 @@ impl Db {
         self.health.within(work)
     }
 
-    /// Reports a query that was started at `since` and timed out. Idle connections are then tested before reuse.
-    /// Queries still open from the outage are cancelled once the database answers again.
+    /// Records that a query started at `since` has timed out. Idle connections are then pinged before reuse, and
+    /// queries left over from the outage are canceled once the database responds again.
     pub(crate) fn record_timeout(&self, since: Instant) {
         // SQLite runs in this process, so it is never unreachable. A slow statement only delays the others.
         if self.kind.is_shared() {
@@ -188,12 +189,12 @@ impl Db {
         }
     }
 
-    /// Whether a database server has answered nothing for seconds.
+    /// Returns whether the database server has been unresponsive for several seconds.
     pub(crate) fn is_away(&self) -> bool {
         self.health.is_away()
     }
 
-    /// Waits until the database is away, but at least a moment.
+    /// Waits until the database is unavailable, and for at least one polling interval.
     pub(crate) async fn until_away(&self) {
         loop {
             tokio::time::sleep(AWAY_POLL_INTERVAL).await;
@@ -211,7 +212,7 @@ impl Db {
         self.pool.close().await;
     }
 
-    /// The steps of SQLite's plan for a statement.
+    /// Returns the steps of SQLite's query plan for `sql`.
     #[cfg(test)]
     pub(crate) async fn plan(&self, sql: &str) -> Vec<String> {
         let mut pooled = self.pool.acquire().await.expect("the database is open");
@@ -221,13 +222,15 @@ impl Db {
         let plan = sqlx::query(sqlx::AssertSqlSafe(format!("EXPLAIN QUERY PLAN {sql}")));
         let rows = plan.fetch_all(connection).await.expect("the statement is valid");
         rows.into_iter()
-            .map(|row| Row::Sqlite(row).text(3).expect("a step has a text"))
+            .map(|row| Row::Sqlite(row).text(3).expect("plan steps have a detail column"))
             .collect()
     }
 }
 
-/// Runs a statement that is in no transaction. Behind a pooler it gets one: the driver sends it in two parts, which
-/// must reach the same connection.
+/// Runs a single statement outside an explicit transaction.
+///
+/// Behind a pooler the statement is wrapped in one anyway, because the driver sends it in two steps that must reach the
+/// same server connection.
 async fn query_alone(
     connection: &mut pool::Pooled,
     sql: Sql,

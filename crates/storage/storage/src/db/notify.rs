@@ -1,4 +1,4 @@
-//! Notifications of changes: within this process, and with PostgreSQL also between processes.
+//! Change notifications within this process and, on PostgreSQL, between processes.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,32 +9,33 @@ use tracing::debug;
 use super::{Db, Primary, args};
 use crate::DatabaseKind;
 
-/// PostgreSQL channel for the notifications. Servers in other schemas of the same database may use it too. That is
-/// harmless: a notification only triggers a check for changes.
+/// PostgreSQL notification channel. Deployments in other schemas of the same database share it, which is harmless
+/// because a notification only triggers a poll.
 const CHANNEL: &str = "hearth_changes";
-/// Delay before listening again after an error. Polling finds the changes in the meantime.
+/// Delay before listening again after an error. Polling picks up changes in the meantime.
 const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl Db {
-    /// Announces a change after its commit. Returns no error: if a notification is lost, polling finds the change.
+    /// Announces a committed change. This is best-effort, because polling picks up the change if the notification is
+    /// lost.
     pub(crate) async fn notify(&self) {
         self.changed.notify_one();
         if self.kind == DatabaseKind::Postgres {
-            // Not inside the transaction, because PostgreSQL serialises the commits of transactions that notify.
-            // Databases with a compatible protocol (CockroachDB) may not have the function.
+            // Notify outside the transaction, because PostgreSQL serializes the commits of notifying transactions.
+            // Wire-compatible databases such as CockroachDB may lack `pg_notify`.
             let result = self.rows("SELECT pg_notify(?, '')", args![CHANNEL]).await;
             if let Err(error) = result {
-                debug!(%error, "could not notify other nodes of a change; they will find it by polling");
+                debug!(%error, "failed to notify peers of a change; they will detect it by polling");
             }
         }
     }
 
-    /// Waits for a notification. Several notifications may be combined into one.
+    /// Waits for a notification. Notifications may be coalesced.
     pub(crate) async fn notified(&self) {
         self.changed.notified().await;
     }
 
-    /// Keeps to the right host, and forwards notifications from other processes to [`Db::notified`]. Never returns.
+    /// Tracks the primary and forwards other processes' notifications to [`Db::notified`]. Never returns.
     pub(crate) async fn follow(&self) -> Infallible {
         let Some(primary) = self.primary() else {
             return std::future::pending().await;
@@ -51,7 +52,7 @@ impl Db {
             if let Some(options) = primary.for_notifications() {
                 tokio::select! {
                     Err(error) = self.listen_once(options) => {
-                        debug!(%error, "lost the connection for database notifications; reconnecting");
+                        debug!(%error, "database notification connection lost; reconnecting");
                     }
                     () = primary.moved(generation) => {}
                 }
@@ -62,13 +63,12 @@ impl Db {
     }
 
     async fn listen_once(&self, options: PgConnectOptions) -> Result<Infallible, sqlx::Error> {
-        // The driver listens only on a connection of its own pool.
+        // `PgListener` requires a connection from an sqlx pool.
         let pool = PgPoolOptions::new().max_connections(1).connect_lazy_with(options);
         let mut listener = PgListener::connect_with(&pool).await?;
         listener.listen(CHANNEL).await?;
         loop {
-            // `None` means that the connection was lost and restored. A notification may have been missed, so signal
-            // one.
+            // `None` means that the listener reconnected and may have missed a notification, so signal either way.
             let _ = listener.try_recv().await?;
             self.changed.notify_one();
         }

@@ -1,7 +1,7 @@
-//! Pools of connections.
+//! Connection pooling.
 //!
-//! The pool of sqlx is not used. It knows only one host, hides why a connection was refused, and pings each connection
-//! after use, which doubles the round trips. Here a connection is tested only if it may be broken.
+//! We don't use sqlx's pool because it supports only one endpoint, hides the cause of connection failures, and pings
+//! every connection after use, doubling the round trips. This pool pings a connection only if it may be broken.
 
 use std::io;
 use std::net::IpAddr;
@@ -21,49 +21,49 @@ use super::primary::Primary;
 use super::{Sql, Value};
 use crate::StorageError;
 
-/// Timeout for getting a connection. After it, the database counts as unavailable.
+/// Time to wait for a connection before treating the database as unavailable.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same while the database is known to be away. A login must not wait long for each thing that it can do without.
+/// Acquire timeout during a known outage. Kept short so that a login does not stall on each optional query.
 const AWAY_ACQUIRE_TIMEOUT: Duration = Duration::from_millis(250);
-/// The same for SQLite's readers. They cannot be away, only busy.
+/// Acquire timeout for SQLite readers, which can be busy but never unreachable.
 const READER_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause after a database server has refused a connection.
+/// Delay before retrying a failed connection attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Timeout for testing a connection, and for closing one.
+/// Timeout for pinging or closing a connection.
 const TEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval for checking whether all connections of a closing pool are back.
+/// Polling interval while a closing pool waits for its connections to be returned.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const QUEUED_PER_CLIENT: usize = 8;
 
 pub(crate) const CLIENT_SHARE: Limit = Limit {
     name: "database_client_share",
-    subject: "Queries of logins and HTTP requests in the queue for a database connection",
+    subject: "Login and HTTP request queries queued for a database connection",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Fixed(QUEUED_PER_CLIENT))],
-    excess: "They wait outside the queue.",
+    excess: "Additional queries wait to enter the queue.",
 };
 
-/// The work that a pool is for.
+/// The workload that a pool serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     General,
-    /// Leases and the registry. They find out first that the database is away, and that it is back.
+    /// Lease and registry operations, which are the first to detect an outage and its end.
     Cluster,
-    /// The writer of the message log.
+    /// The message log writer.
     Log,
-    /// Queries of SQLite.
+    /// Read-only SQLite queries.
     Reading,
 }
 
-/// The place that connections lead to.
+/// The database that a pool connects to.
 #[derive(Clone)]
 pub(super) enum Source {
     Sqlite(Box<SqliteConnectOptions>),
     Server(Arc<Primary>),
 }
 
-/// A pool. It opens connections when they are needed. Clones share it.
+/// A connection pool that connects on demand. Clones share the same connections.
 #[derive(Clone)]
 pub(crate) struct Pool(managed::Pool<Opener>);
 
@@ -74,7 +74,7 @@ struct Opener {
     client_shares: Budget<IpAddr>,
 }
 
-/// A connection with its history.
+/// A connection and the pool's bookkeeping for it.
 struct Slot {
     connection: Connection,
     /// See [`Primary::generation`].
@@ -86,21 +86,21 @@ struct Slot {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Ready,
-    /// A statement has not ended.
+    /// A statement is in flight, or was canceled before it completed.
     Busy,
     InTransaction,
-    /// It is broken, leads to the wrong server, or has other settings.
+    /// The connection is broken, points at the wrong server or has modified session settings.
     Unusable,
 }
 
-/// A connection that is in use. Dropping it ends its transaction, and returns it to the pool.
+/// A checked-out connection. Dropping it rolls back any open transaction and returns it to the pool.
 pub(crate) struct Pooled {
-    /// `None` only while it is dropped.
+    /// `None` only during `drop`.
     slot: Option<Object<Opener>>,
     pool: Pool,
 }
 
-/// Numbers of connections and of statements that wait for one.
+/// Pool occupancy: connection counts and the number of waiting callers.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) open: usize,
@@ -117,9 +117,9 @@ impl Pool {
             health: Arc::clone(health),
             client_shares: Budget::new(&CLIENT_SHARE, UNLIMITED, QUEUED_PER_CLIENT),
         };
-        // The connection that was used last has its statements prepared and its pages cached.
+        // LIFO, because the most recently used connection has its statements prepared and its pages cached.
         let builder = managed::Pool::builder(opener).max_size(max).queue_mode(QueueMode::Lifo);
-        Self(builder.build().expect("only timeouts can be wrong, and it has none"))
+        Self(builder.build().expect("building a pool without timeouts cannot fail"))
     }
 
     pub(super) fn source(&self) -> &Source {
@@ -135,7 +135,7 @@ impl Pool {
         }
     }
 
-    /// Waits for a connection. If a database server gives none, the error has its reason.
+    /// Waits for a connection. On timeout, returns the last connection error if there is one.
     #[crate::boxed]
     pub(crate) async fn acquire(&self) -> Result<Pooled, StorageError> {
         let (opener, started) = (self.0.manager(), Instant::now());
@@ -148,19 +148,19 @@ impl Pool {
             return result;
         }
         let Source::Server(primary) = &opener.source else {
-            return Err(StorageError::timed_out("all connections to it are busy"));
+            return Err(StorageError::timed_out("all connections are busy"));
         };
         if limit == ACQUIRE_TIMEOUT {
             opener.health.record_timeout(started);
         }
         Err(primary.last_error().unwrap_or_else(|| {
-            StorageError::timed_out("it does not answer, or all connections of database.max_connections are busy")
+            StorageError::timed_out("no response, or all connections allowed by database.max_connections are busy")
         }))
     }
 
     async fn get(&self) -> Result<Pooled, StorageError> {
-        // The queue is FIFO, so a flood from one address would starve all others. The share is held only while
-        // waiting: on an idle server, one address can still use every connection.
+        // The queue is FIFO, so a flood from one IP address would starve all others. The permit is held only while
+        // waiting, so on an idle node one client can still use every connection.
         let _share = match base::limits::current_client() {
             Some(client) => Some(self.0.manager().client_shares.take(client, 1).await),
             None => None,
@@ -172,7 +172,7 @@ impl Pool {
                         slot: Some(slot),
                         pool: self.clone(),
                     };
-                    // Usually a task has done that.
+                    // Usually a no-op, because the task spawned on drop has already reset the connection.
                     if pooled.reset().await {
                         return Ok(pooled);
                     }
@@ -209,7 +209,7 @@ impl Pool {
         }
     }
 
-    /// Closes the connections. Waits a moment for those that are in use. Later statements fail.
+    /// Closes the pool, waiting briefly for checked-out connections. Subsequent statements fail.
     pub(super) async fn close(&self) {
         let mut slots = Vec::new();
         let all_back = async {
@@ -223,7 +223,8 @@ impl Pool {
         };
         let _ = timeout(TEST_TIMEOUT, all_back).await;
         self.0.close();
-        // An error does not matter: an idle connection has nothing to save. SQLite's last one writes its checkpoint.
+        // Ignore errors, since idle connections have nothing to flush. SQLite gets no timeout because closing its last
+        // connection checkpoints the WAL.
         for Slot { connection, .. } in slots {
             match connection {
                 Connection::Sqlite(_) => _ = connection.close().await,
@@ -246,8 +247,8 @@ impl managed::Manager for Opener {
             primary.wait_after_promotion().await;
         }
         if self.purpose == Purpose::Log && matches!(connection, Connection::Postgres { has_pooler: false, .. }) {
-            // The writer's statements are planned once. PostgreSQL might plan to read the whole table, because the table
-            // is small at first.
+            // The writer's statements are planned only once, and PostgreSQL might pick a sequential scan while the
+            // table is still small.
             connection.script("SET enable_seqscan = off").await?;
         }
         Ok(Slot {
@@ -263,7 +264,7 @@ impl managed::Manager for Opener {
             return Ok(());
         };
         if slot.generation != primary.generation() {
-            return Err(RecycleError::message("the database has moved"));
+            return Err(RecycleError::message("the database primary has changed"));
         }
         let needs_test = self.health.needs_test(slot.used_at.elapsed());
         if needs_test && !matches!(timeout(TEST_TIMEOUT, slot.connection.ping()).await, Ok(Ok(()))) {
@@ -275,7 +276,7 @@ impl managed::Manager for Opener {
 }
 
 impl Pooled {
-    /// The driver's connection. Unless it is in a transaction, call [`Pooled::finish`] after its use.
+    /// Returns the underlying connection. Outside a transaction, call [`Pooled::finish`] after using it.
     pub(crate) fn connection(&mut self) -> &mut Connection {
         let slot = self.slot();
         if slot.state == State::Ready {
@@ -288,7 +289,7 @@ impl Pooled {
         self.slot.as_ref().is_some_and(|slot| slot.connection.has_pooler())
     }
 
-    /// Notes the end of a statement, and returns its result.
+    /// Updates the connection's state from a statement's result, and passes the result through.
     pub(crate) fn finish<T>(&mut self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let pool = self.pool.clone();
         let (opener, slot) = (pool.0.manager(), self.slot());
@@ -318,7 +319,7 @@ impl Pooled {
         self.finish(result)
     }
 
-    /// Starts a transaction with this script.
+    /// Begins a transaction by running `script`.
     pub(super) async fn begin(&mut self, script: &'static str) -> Result<(), StorageError> {
         let slot = self.slot();
         if slot.state != State::Unusable {
@@ -331,8 +332,8 @@ impl Pooled {
                 let result = match pool.0.manager().health.within(begin).await {
                     Ok(false) => {
                         primary.give_up(self.slot().generation);
-                        // Callers retry a broken connection on a new one.
-                        Err(sqlx::Error::Io(io::Error::other("the pooler has switched to another server")).into())
+                        // Report a broken connection, so that the caller retries on a new one.
+                        Err(sqlx::Error::Io(io::Error::other("the pooler has switched to a different database server")).into())
                     }
                     result => result.map(drop),
                 };
@@ -350,7 +351,7 @@ impl Pooled {
         Ok(())
     }
 
-    /// Notes that the transaction has ended.
+    /// Records that the transaction has been committed.
     pub(super) fn set_committed(&mut self) {
         let slot = self.slot();
         if slot.state == State::InTransaction {
@@ -358,7 +359,7 @@ impl Pooled {
         }
     }
 
-    /// Has the connection closed after this use, because it gets other settings.
+    /// Marks the connection to be closed instead of reused. Call this when changing its session settings.
     pub(crate) fn use_once(&mut self) {
         self.slot().state = State::Unusable;
     }
@@ -369,7 +370,7 @@ impl Pooled {
         self.finish(result)
     }
 
-    /// Ends what the last user has left unfinished. Returns whether the connection can be used.
+    /// Rolls back or drains whatever the previous caller left unfinished. Returns whether the connection is usable.
     async fn reset(&mut self) -> bool {
         if self.slot().state == State::Ready {
             return true;
@@ -385,9 +386,9 @@ impl Pooled {
         };
         let is_ready = match (&opener.source, opener.purpose) {
             (Source::Sqlite(_), _) => ending.await.is_ok(),
-            // A few connections that hang would block this small pool.
+            // Use a short timeout, because a few hung connections would exhaust this small pool.
             (_, Purpose::Cluster) => matches!(timeout(TEST_TIMEOUT, ending).await, Ok(Ok(()))),
-            // The database goes on with a slow statement anyway. Another connection would only add to its load.
+            // The database keeps running a slow statement regardless, so replacing the connection would only add load.
             _ => opener.health.within(ending).await.is_ok(),
         };
         slot.state = if is_ready { State::Ready } else { State::Unusable };
@@ -395,7 +396,7 @@ impl Pooled {
     }
 
     fn slot(&mut self) -> &mut Slot {
-        self.slot.as_mut().expect("only `drop` takes it")
+        self.slot.as_mut().expect("the slot is only taken on drop")
     }
 }
 
@@ -405,7 +406,7 @@ impl Drop for Pooled {
         slot.used_at = Instant::now();
         match (slot.state, Handle::try_current()) {
             (State::Unusable, _) => drop(Object::take(slot)),
-            // A transaction must release its locks now, not at the next use of its connection.
+            // Reset in the background so that locks are released now rather than on the connection's next use.
             (State::Busy | State::InTransaction, Ok(runtime)) => {
                 let mut resetting = Resetting(Self {
                     slot: Some(slot),
@@ -418,7 +419,8 @@ impl Drop for Pooled {
     }
 }
 
-/// A connection in the task that resets it. If the runtime cancels that task, no further one is started.
+/// Owns a connection during its background reset, and keeps `Pooled::drop` from spawning another task if the runtime
+/// cancels this one.
 struct Resetting(Pooled);
 
 impl Resetting {

@@ -1,7 +1,7 @@
-//! The database server that accepts writes, among the hosts of the URL.
+//! Finds and tracks the writable primary among the endpoints in the database URL.
 //!
-//! Replication and failover are the work of the database. This module only follows them: when the host in use fails, it
-//! asks all hosts. All pools of a process share the choice.
+//! The database itself is responsible for replication and failover. This module only follows along, probing all
+//! endpoints when the active one fails. All pools in a process use the same endpoint.
 
 mod endpoint;
 mod standbys;
@@ -28,17 +28,17 @@ pub(crate) use endpoint::Endpoint;
 use endpoint::{Candidate, TIMELINE};
 pub use standbys::FailoverRisk;
 
-/// Time for the host in use to accept a connection, before all are asked; and for all to answer then.
+/// Connect timeout for the active endpoint, and for the subsequent probe of all endpoints if that fails.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after a promotion in which the leases get no connection. Their rules notice a failover that may have lost a commit
-/// by a gap of more than 2.4 s in their reads: see the README of `cluster`.
+/// Time after a promotion during which lease operations get no connection. The lease rules treat a read gap of more
+/// than 2.4 s as a failover that may have lost commits; see the `cluster` README.
 const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
 
 const STUCK_COMMITS: &str =
-    "its commits wait for a synchronous standby; start that, or empty synchronous_standby_names";
-const FORMER_PRIMARY: &str = "it is a former primary, which lacks the changes since its failover";
+    "commits are waiting for a synchronous standby; start the standby or clear synchronous_standby_names";
+const FORMER_PRIMARY: &str = "former primary, missing the changes made since the failover";
 
-/// The hosts, and which of them is the primary.
+/// The configured endpoints, and which of them is currently the primary.
 pub(crate) struct Primary {
     url: String,
     endpoints: Vec<Endpoint>,
@@ -53,18 +53,18 @@ pub(crate) struct Primary {
 
 #[derive(Default)]
 struct Choice {
-    /// Index of the host in use; `None` before the first connection.
+    /// Index of the active endpoint, or `None` before the first connection.
     index: Option<usize>,
-    /// The [`Candidate::timeline`] of the host in use.
+    /// The active endpoint's [`Candidate::timeline`].
     timeline: u32,
-    /// Time at which a standby was last found to have become the primary.
+    /// When a standby promotion was last detected.
     promoted_at: Option<Instant>,
     has_pooler: bool,
-    /// Whether the last new connection has led to a standby.
+    /// Whether the most recent connection reached a standby.
     is_read_only: bool,
-    /// Result of the last heartbeat, if that has failed.
+    /// Error from the last heartbeat, if it failed.
     write_error: Option<StorageError>,
-    /// Result of the last attempt to connect, if that has failed.
+    /// Error from the last connection attempt, if it failed.
     error: Option<StorageError>,
 }
 
@@ -82,19 +82,19 @@ impl Primary {
         }
     }
 
-    /// Number that grows when the open connections lead to the wrong server.
+    /// Returns the connection generation, which increases whenever open connections may point at the wrong server.
     pub(super) fn generation(&self) -> u64 {
         *self.generation.borrow()
     }
 
-    /// Waits until the connections of this generation lead to the wrong server.
+    /// Waits until `generation` is no longer current.
     pub(super) async fn moved(&self, generation: u64) {
         // The sender exists as long as `self`.
         let _ = self.generation.subscribe().wait_for(|now| *now != generation).await;
     }
 
-    /// Gives up the connections of a generation, because one of them has been refused a write. Their address may lead to
-    /// another server by now.
+    /// Invalidates all connections of `generation`, typically because a write was rejected on one of them. Their
+    /// endpoint may now resolve to a different server.
     pub(super) fn give_up(&self, generation: u64) {
         self.generation.send_if_modified(|now| {
             let is_current = *now == generation;
@@ -103,8 +103,8 @@ impl Primary {
         });
     }
 
-    /// Gives up connections that may have outlived a promotion: those to a standby, and those through a pooler. Only a
-    /// new one looks for lost commits.
+    /// Invalidates connections that may have outlived a promotion, namely those to a standby or through a pooler. This
+    /// matters because only new connections check for lost commits.
     pub(crate) async fn notice_promotion(&self, db: &Db) -> Result<(), StorageError> {
         let generation = self.generation();
         let Choice {
@@ -124,7 +124,8 @@ impl Primary {
         Ok(())
     }
 
-    /// Notes the result of a heartbeat. A refused connection says more than the timeout that it has caused.
+    /// Records a heartbeat's result. Prefers the connection error, if any, which is more informative than the timeout
+    /// it caused.
     pub(crate) fn set_write_error(&self, error: Option<&StorageError>) {
         let mut choice = self.choice.lock();
         choice.write_error = error.map(|error| choice.error.as_ref().unwrap_or(error).clone());
@@ -134,7 +135,7 @@ impl Primary {
         self.choice.lock().write_error.clone()
     }
 
-    /// Waits until the last promotion of a standby is long enough ago for the leases.
+    /// Waits until `PROMOTION_GAP` has elapsed since the last promotion.
     pub(super) async fn wait_after_promotion(&self) {
         let promoted_at = self.choice.lock().promoted_at;
         if let Some(at) = promoted_at {
@@ -142,18 +143,21 @@ impl Primary {
         }
     }
 
-    /// Reason why the last attempt to connect has failed, if it has.
+    /// Returns the error from the last connection attempt, if it failed.
     pub(super) fn last_error(&self) -> Option<StorageError> {
         self.choice.lock().error.clone()
     }
 
-    /// Address of the host in use, if the URL has several.
+    /// Returns the active endpoint as `host:port`, if the URL lists more than one.
     pub(crate) fn chosen(&self) -> Option<String> {
-        let index = self.choice.lock().index.filter(|_| self.endpoints.len() > 1)?;
+        if self.endpoints.len() <= 1 {
+            return None;
+        }
+        let index = self.choice.lock().index?;
         Some(self.endpoints[index].address())
     }
 
-    /// Options for a connection that waits for notifications; `None` if there can be none.
+    /// Returns the options for a `LISTEN` connection, or `None` if the active endpoint cannot provide one.
     pub(super) fn for_notifications(&self) -> Option<PgConnectOptions> {
         let choice = self.choice.lock();
         match &self.endpoints[choice.index?] {
@@ -162,7 +166,8 @@ impl Primary {
         }
     }
 
-    /// Opens a connection to the primary. Also returns its generation. The only host of a URL may be a standby.
+    /// Opens a connection to the primary and returns it with its generation. If the URL lists only one endpoint, a
+    /// standby is accepted as well.
     pub(super) async fn connect(&self) -> Result<(Connection, u64), StorageError> {
         let connecting = async {
             let mut found = self.find().await?;
@@ -198,8 +203,8 @@ impl Primary {
         self.ask_all(in_use).await
     }
 
-    /// Asks all hosts at once. Of several that accept writes, the one that was promoted last is taken; then the one in
-    /// use; then the first in the URL.
+    /// Probes all endpoints concurrently. Among the writable ones, prefers the most recently promoted, then the active
+    /// one, then the first in the URL.
     async fn ask_all(&self, in_use: Option<usize>) -> Result<Candidate, StorageError> {
         let ask = |index| async move { (index, self.open_writable(index).await) };
         let mut asking: FuturesUnordered<_> = (0..self.endpoints.len()).map(ask).collect();
@@ -212,31 +217,33 @@ impl Primary {
                 Duration::ZERO
             }
         };
-        // A host that hangs must not hide a standby that is promoted later. The pool tries again.
+        // Bound the wait so that a hung endpoint cannot mask a standby that is promoted later. The pool will retry.
         while let Ok(Some((index, result))) = timeout_at(deadline + patience(&found), asking.next()).await {
             match result {
                 Ok(candidate) => found.push(candidate),
                 Err(error) => errors[index] = Some(error),
             }
         }
+
         found.sort_by_key(|one| (one.timeline, Some(one.index) == in_use, std::cmp::Reverse(one.index)));
         let best = found.pop();
         for other in found {
-            // Otherwise MariaDB logs an aborted connection.
+            // Close gracefully, or MariaDB logs an aborted connection.
             let _ = timeout(ANSWER_TIMEOUT, other.connection.close()).await;
         }
         best.ok_or_else(|| self.no_primary(errors))
     }
 
-    /// The error if no host accepts writes, with what each has said. A mistake in the configuration is not temporary.
+    /// Builds the error for when no endpoint is writable, listing each one's failure. Configuration errors are reported
+    /// as non-transient.
     fn no_primary(&self, errors: Vec<Option<StorageError>>) -> StorageError {
         let is_mistake = errors.iter().flatten().any(|error| !error.is_transient());
         let reasons = self.endpoints.iter().zip(errors).map(|(endpoint, error)| {
-            let reason = error.map_or_else(|| "no answer".to_owned(), |error| error.reason());
+            let reason = error.map_or_else(|| "no response".to_owned(), |error| error.reason());
             format!("{}: {reason}", endpoint.address())
         });
         let why = text!(
-            "no database host accepts writes from this server ({reasons})",
+            "no database server accepts writes from this node ({reasons})",
             reasons = reasons.collect::<Vec<_>>().join("; ")
         );
         match is_mistake {
@@ -248,7 +255,7 @@ impl Primary {
     async fn open_writable(&self, index: usize) -> Result<Candidate, StorageError> {
         let candidate = self.open(index).await?;
         let reason = if !candidate.is_writable {
-            "it is a standby, or does not accept writes now"
+            "standby, or not currently accepting writes"
         } else if candidate.timeline < self.choice.lock().timeline {
             FORMER_PRIMARY
         } else {
@@ -263,15 +270,17 @@ impl Primary {
         let opened = endpoint.open(index).await;
         opened.map_err(|error| match self.choice.lock().index {
             None => encryption::explain(&self.url, endpoint.host(), error),
-            // The URL has worked before. A proxy without a server behind it, for example, causes a protocol error.
+            // The URL has worked before, so treat any error as transient. A proxy with no upstream server, for example,
+            // causes a protocol error.
             Some(_) => StorageError::Unavailable(Arc::new(error)),
         })
     }
 
-    /// Makes a host the one in use. Returns the generation of its connections.
+    /// Makes `found` the active endpoint and returns the current connection generation.
     fn choose(&self, found: &Candidate) -> Result<u64, StorageError> {
         let mut choice = self.choice.lock();
-        // Another task may have found a newer primary meanwhile. A single address may lead to a new copy of the database.
+        // Another task may have found a newer primary in the meantime. A sole endpoint is exempt, because it may now
+        // point at a fresh copy of the database.
         if found.timeline < choice.timeline && self.endpoints.len() > 1 {
             return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }
@@ -284,7 +293,7 @@ impl Primary {
         let before = choice.index.replace(found.index);
         if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
             let (from, to) = (self.endpoints[before].address(), self.endpoints[found.index].address());
-            warn!(from, to, "the primary of the database is now another host");
+            warn!(from, to, "database primary changed");
             base::metrics::DATABASE_FAILOVERS.increment();
             choice.promoted_at = (!found.is_galera).then(Instant::now);
             self.generation.send_modify(|generation| *generation += 1);

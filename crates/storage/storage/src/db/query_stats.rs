@@ -1,4 +1,4 @@
-//! Statistics of slow statements.
+//! Slow statement tracking.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,25 +9,25 @@ use parking_lot::Mutex;
 
 use crate::{Clock, SystemClock};
 
-/// Maximum number of slow statements in the list. The oldest entry makes room.
+/// Maximum number of statements tracked. The least recently seen is evicted to make room.
 const SLOW_MAX: usize = 100;
-/// Default duration from which a statement counts as slow.
+/// Default threshold at which a statement counts as slow.
 const SLOW_MILLIS: u64 = 500;
 
-/// A slow statement, as written in the source code. It contains no values.
+/// Statistics for one slow statement. Never includes parameter values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlowStatement {
-    /// The SQL text, with `?` for each value.
+    /// The SQL as written in the source, with `?` placeholders.
     pub statement: &'static str,
     /// Number of slow executions.
     pub count: u64,
-    /// The longest duration, the wait for a connection included.
+    /// Worst latency, including the wait for a connection.
     pub worst_micros: u64,
     /// Time of the last slow execution.
     pub last_at: Timestamp,
 }
 
-/// Statistics of one process.
+/// This process's slow statement statistics.
 #[derive(Debug)]
 pub(crate) struct QueryStats {
     slow: Mutex<HashMap<&'static str, SlowStatement>>,
@@ -44,7 +44,7 @@ impl Default for QueryStats {
 }
 
 impl QueryStats {
-    /// Sets the duration from which a statement counts as slow.
+    /// Sets the threshold at which a statement counts as slow.
     pub(crate) fn set_slow_millis(&self, millis: u64) {
         self.slow_millis.store(millis, Ordering::Relaxed);
     }
@@ -81,7 +81,7 @@ impl QueryStats {
         entry.last_at = SystemClock.now();
     }
 
-    /// The slow statements, the longest duration first.
+    /// Returns the tracked statements, slowest first.
     pub(crate) fn slow(&self) -> Vec<SlowStatement> {
         let mut slow: Vec<_> = self.slow.lock().values().cloned().collect();
         slow.sort_by(|a, b| (b.worst_micros, a.statement).cmp(&(a.worst_micros, b.statement)));

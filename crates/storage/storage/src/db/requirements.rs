@@ -19,9 +19,9 @@ enum Required {
 
 /// Constraints for MySQL and MariaDB. A variable that the server does not have is skipped.
 const MYSQL: &[(&str, Required)] = &[
-    // A stanza may have 10 MiB. The server drops the connection on a larger packet, which looks like an outage.
+    // Stanzas can be up to 10 MiB. The server drops the connection on an oversized packet, which looks like an outage.
     ("max_allowed_packet", Required::AtLeast(16 << 20)),
-    // Index keys have up to 3,072 bytes.
+    // Index keys can be up to 3,072 bytes long.
     ("innodb_page_size", Required::AtLeast(16 << 10)),
     // The shortest and longest tokens that `log::words` indexes.
     ("innodb_ft_min_token_size", Required::AtMost(6)),
@@ -43,7 +43,7 @@ pub(super) async fn check(db: &Db) -> Result<(), StorageError> {
     }
 }
 
-/// Rejects an old PostgreSQL server before it can fail on a session setting that it does not know.
+/// Rejects an old PostgreSQL server before it can fail on an unrecognized session setting.
 pub(super) fn check_postgres_version(connection: &Connection) -> Result<(), StorageError> {
     if let Connection::Postgres { connection, .. } = connection
         && let Some(number) = connection.server_version_num()
@@ -54,10 +54,11 @@ pub(super) fn check_postgres_version(connection: &Connection) -> Result<(), Stor
     Ok(())
 }
 
-/// Logs each setting with which a crash can lose commits. Such settings are legitimate for tests and on some storage.
+/// Warns about each setting that lets a crash lose commits. These are not errors, because they are legitimate in tests
+/// and on some storage systems.
 pub(crate) async fn warn_unless_durable(db: &Db) -> Result<(), StorageError> {
     for fix in Settings::read(db).await?.durability_fixes() {
-        warn!("a crash of the database server can lose acknowledged messages; set {fix} in its configuration");
+        warn!("acknowledged messages can be lost if the database server crashes; set {fix} in its configuration");
     }
     Ok(())
 }
@@ -158,7 +159,8 @@ fn wrong_setting(name: &str, found: &str, fix: &str) -> Text {
     text!("Hearth cannot work with {name} = {found}. Set {name} = {fix} in the database server's configuration")
 }
 
-/// The migrations ask for InnoDB, but a table may have been converted or reloaded from a dump since.
+/// Checks that all tables use InnoDB. The migrations specify it, but a table may since have been converted or reloaded
+/// from a dump.
 async fn check_engines(db: &Db) -> Result<(), StorageError> {
     const NOT_INNODB: &str =
         "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB'";

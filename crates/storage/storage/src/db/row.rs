@@ -1,4 +1,4 @@
-//! A row of any of the three databases, read by column position.
+//! Driver-independent result rows, accessed by column position.
 
 use jiff::Timestamp;
 use sqlx::mysql::MySqlRow;
@@ -8,8 +8,10 @@ use sqlx::{MySql, Postgres, Row as _, Sqlite};
 
 use crate::{AccountId, LogId, StorageError};
 
-/// A row returned by a `SELECT`. Columns are `bigint`, text or bytes. MySQL stores text as bytes, because its text
-/// collations ignore case or trailing spaces. Therefore the column types are not checked.
+/// A result row whose columns are `bigint`, text or bytes.
+///
+/// Column types are not checked, because on MySQL we store text as bytes to avoid collations that ignore case or
+/// trailing spaces.
 pub(crate) enum Row {
     Sqlite(SqliteRow),
     Postgres(PgRow),

@@ -1,4 +1,4 @@
-//! SQL statements with variants for each database.
+//! SQL statements with per-dialect variants.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,10 @@ use sqlx::AssertSqlSafe;
 
 use crate::DatabaseKind;
 
-/// A statement with `?` for each parameter. SQLite and PostgreSQL share one text, except where it uses the current
-/// time. MySQL has its own text if the syntax differs.
+/// A statement with `?` placeholders.
+///
+/// SQLite and PostgreSQL usually share the same SQL, except where it reads the current time. MySQL gets a variant
+/// wherever its syntax differs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sql {
     standard: &'static str,
@@ -17,12 +19,12 @@ pub(crate) struct Sql {
     lock: Option<Lock>,
 }
 
-/// Row lock of a `SELECT`, held until the transaction ends.
+/// Row lock taken by a `SELECT` and held until the transaction ends.
 #[derive(Clone, Copy, Debug)]
 enum Lock {
-    /// Exclusive lock: others can neither lock nor change the rows.
+    /// Exclusive: other transactions can neither lock nor modify the rows.
     Update,
-    /// Shared lock: others cannot change the rows.
+    /// Shared: other transactions cannot modify the rows.
     Share,
 }
 
@@ -38,8 +40,8 @@ impl From<&'static str> for Sql {
 }
 
 impl Sql {
-    /// A text that was put together from fixed parts, for one kind of database. Each different text stays in memory,
-    /// so it must not contain values.
+    /// Interns a statement assembled from fixed fragments for one dialect. Every distinct string is leaked, so it must
+    /// not embed values.
     pub(crate) fn assembled(text: String) -> Self {
         static TEXTS: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         let mut texts = TEXTS.lock();
@@ -51,7 +53,7 @@ impl Sql {
         Self::from(text)
     }
 
-    /// One text for SQLite and PostgreSQL, one for MySQL and MariaDB.
+    /// Creates a statement with one form for SQLite and PostgreSQL, and another for MySQL and MariaDB.
     pub(crate) const fn differing(standard: &'static str, mysql: &'static str) -> Self {
         Self {
             standard,
@@ -61,7 +63,7 @@ impl Sql {
         }
     }
 
-    /// One text for each database; see also `timed!`.
+    /// Creates a statement with a separate form for each dialect. See also `timed!`.
     pub(crate) const fn of_each(sqlite: &'static str, postgres: &'static str, mysql: &'static str) -> Self {
         Self {
             standard: sqlite,
@@ -71,8 +73,8 @@ impl Sql {
         }
     }
 
-    /// A `SELECT` with an exclusive lock on its rows until the transaction ends. SQLite needs no lock, because it has
-    /// only one writer.
+    /// Creates a `SELECT` that locks its rows exclusively until the transaction ends. SQLite has a single writer and
+    /// needs no lock.
     pub(crate) const fn locking(standard: &'static str) -> Self {
         Self {
             standard,
@@ -82,13 +84,13 @@ impl Sql {
         }
     }
 
-    /// Adds an exclusive lock on the rows to a `SELECT`.
+    /// Makes this `SELECT` lock its rows exclusively.
     pub(crate) const fn and_lock(mut self) -> Self {
         self.lock = Some(Lock::Update);
         self
     }
 
-    /// A `SELECT` with a shared lock on its rows: nobody can change them until the transaction ends.
+    /// Creates a `SELECT` that takes a shared lock, so its rows cannot change until the transaction ends.
     pub(crate) const fn holding(standard: &'static str) -> Self {
         Self {
             standard,
@@ -98,12 +100,12 @@ impl Sql {
         }
     }
 
-    /// The text as it is in the source.
+    /// Returns the default form, as written in the source.
     pub(crate) fn standard(self) -> &'static str {
         self.standard
     }
 
-    /// The text for one kind of database.
+    /// Renders the statement in the dialect for `kind`.
     pub(crate) fn text(self, kind: DatabaseKind) -> String {
         match kind {
             DatabaseKind::Sqlite => self.sqlite().0,
@@ -113,7 +115,7 @@ impl Sql {
     }
 
     pub(super) fn sqlite(self) -> AssertSqlSafe<String> {
-        // SQLite compiles a statement again for each use if its limit is a bare parameter.
+        // SQLite recompiles a statement on every execution if its LIMIT is a bare parameter.
         AssertSqlSafe(self.standard.replace("LIMIT ?", "LIMIT 0 + ?"))
     }
 
@@ -141,12 +143,14 @@ impl Sql {
 
 const FOR_UPDATE: &str = " FOR UPDATE";
 
-/// Creates a statement that uses the database's clock. `now` between two literals is the time in milliseconds since
-/// 1970: `timed!("UPDATE t SET seen_at = " now " WHERE id = ?")`. If the statement waits for a lock, it may be the time
-/// before the wait.
+/// Creates a statement that reads the database clock.
+///
+/// Each `now` between two literals expands to the Unix time in milliseconds, as in
+/// `timed!("UPDATE t SET seen_at = " now " WHERE id = ?")`. If the statement blocks on a lock, the time may predate the
+/// wait.
 macro_rules! timed {
     ($first:literal $(now $rest:literal)+) => {
-        $crate::db::Sql::of_each(
+        $crate::db::Sql::per_dialect(
             concat!($first, $("CAST(unixepoch('subsec') * 1000 AS integer)", $rest),+),
             concat!($first, $("CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS bigint)", $rest),+),
             concat!($first, $("CAST(UNIX_TIMESTAMP(NOW(6)) * 1000 AS SIGNED)", $rest),+),
@@ -156,7 +160,7 @@ macro_rules! timed {
 
 pub(crate) use timed;
 
-/// Numbers the parameters for PostgreSQL: `?, ?` → `$1, $2`. No statement has a question mark in a literal.
+/// Rewrites `?, ?` as `$1, $2` for PostgreSQL. Assumes that no SQL string literal contains a question mark.
 pub(super) fn numbered(sql: &str) -> String {
     let mut text = String::with_capacity(sql.len() + 16);
     for (index, part) in sql.split('?').enumerate() {

@@ -1,4 +1,4 @@
-//! Transactions.
+//! Driver-independent transactions.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,15 +8,17 @@ use super::pool::Pooled;
 use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, check_texts};
 use crate::StorageError;
 
-/// A transaction on any of the three databases. PostgreSQL and MySQL use READ COMMITTED. To keep others from changing a
-/// row until the commit, read it with [`Sql::locking`].
+/// An open transaction.
+///
+/// PostgreSQL and MySQL run at READ COMMITTED, so read a row with [`Sql::locking`] if it must not change before the
+/// commit.
 pub(crate) struct Transaction {
     pub(crate) connection: Pooled,
     stats: Arc<QueryStats>,
     version_floor: i64,
 }
 
-/// The place where a check reads: outside a transaction for an early answer, and inside one for the decision.
+/// Lets a check run either on the pool, to fail early, or in a transaction, for the authoritative result.
 pub(crate) enum Reader<'a> {
     Pool(&'a Db),
     Transaction(&'a mut Transaction),
@@ -41,8 +43,8 @@ impl Transaction {
         }
     }
 
-    /// Lower bound for new version numbers. It exceeds the versions that a failover may have lost, which clients and
-    /// sessions may still hold. Always 0 on SQLite.
+    /// Returns the lower bound for new version numbers. It exceeds any version that was lost in a failover but that
+    /// clients or sessions may still hold. Always 0 on SQLite.
     pub(crate) fn version_floor(&self) -> i64 {
         self.version_floor
     }
@@ -80,12 +82,12 @@ impl Transaction {
         self.execute(WRITE, args![]).await.map(drop)
     }
 
-    /// Commits a transaction that has only locked rows, which is no change for the audit log.
+    /// Commits a transaction that only locked rows, without marking the audit entry.
     pub(crate) async fn commit_unchanged(mut self) -> Result<(), StorageError> {
         self.connection.commit().await
     }
 
-    /// Commits the transaction. If it belongs to an administrative action, it also marks the audit entry.
+    /// Commits the transaction, marking the audit entry if it is part of an administrative action.
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
         let marked = if audit_scope::needs_mark() {
             Some(Box::pin(audit_scope::mark(&mut self)).await?)

@@ -1,4 +1,4 @@
-//! Statement parameters: integers, texts and bytes, each of which may be NULL.
+//! Bind parameters: nullable integers, strings and bytes.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -19,13 +19,12 @@ impl Value<'_> {
     }
 }
 
-/// Maximum length of a part of a JID (RFC 7622), also used for other names.
+/// Maximum length of one JID part (RFC 7622). Also used for other names.
 pub(crate) const MAX_PART_BYTES: usize = 1_023;
-/// Maximum length of a JID. Slightly less than the RFC allows, because of the maximum size of PostgreSQL's index
-/// entries.
+/// Maximum length of a JID. Slightly below the RFC's limit so that it fits in a PostgreSQL index entry.
 pub(crate) const MAX_JID_BYTES: usize = 2_600;
 
-/// Checks the length of a text that is part of a key. The database columns have the limits above.
+/// Checks that `text` fits a key column of `limit` bytes. `what` names the value in the error message.
 pub(crate) fn key(what: StaticText, text: &str, limit: usize) -> Result<&str, StorageError> {
     if text.len() > limit {
         Err(StorageError::TooLarge { what, limit })
@@ -34,7 +33,7 @@ pub(crate) fn key(what: StaticText, text: &str, limit: usize) -> Result<&str, St
     }
 }
 
-/// Refuses U+0000. PostgreSQL cannot store it, and all databases should behave the same.
+/// Rejects strings containing U+0000. PostgreSQL cannot store it, and all databases should behave alike.
 pub(crate) fn check_texts(args: &[Value<'_>]) -> Result<(), StorageError> {
     let has_nul = |value: &Value<'_>| matches!(value, Value::Text(Some(text)) if text.contains('\0'));
     if args.iter().any(has_nul) {
@@ -56,7 +55,7 @@ impl From<Option<i64>> for Value<'_> {
     }
 }
 
-/// Times are stored as microseconds since 1970.
+/// Timestamps are stored as Unix time in microseconds.
 impl From<Timestamp> for Value<'_> {
     fn from(time: Timestamp) -> Self {
         Some(time).into()
@@ -122,7 +121,7 @@ macro_rules! args {
     ($($value:expr),* $(,)?) => { &[$($crate::db::Value::from($value)),*] };
 }
 
-/// Binds all parameters to a query of any driver.
+/// Binds all parameters to a query, for any driver.
 macro_rules! bind_all {
     ($query:expr, $args:expr) => {
         $args.iter().fold($query, |query, value| match *value {

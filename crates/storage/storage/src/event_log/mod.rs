@@ -1,14 +1,13 @@
-//! Events for other programs. An event is written in the commit of its cause, and only if somebody subscribes to it.
+//! The event log that feeds integrations.
 //!
-//! Commits of several servers become visible in any order, so a reader could not keep a cursor in them. Therefore events
-//! go to the table `new_events` first. One server moves them to the stream, and numbers them. No commit of a message
-//! waits for that server, or for a lock.
+//! **Invariant:** an event commits in the same transaction as its cause, and is written only if it has a subscriber.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | subscribers; creating and writing events | here |
-//! | the stored form of an event, and its JSON | `record` |
-//! | the stream: numbering, reading, expiry | `stream` |
+//! Commits from different nodes become visible in arbitrary order, so a reader could not keep a cursor over them.
+//! Events are therefore staged in `new_events`, and one node then sequences them into the stream. Committing a message
+//! never waits for that node or for a lock.
+//!
+//! This module matches and stages events, `record` defines their encoding, and `stream` sequences, reads and expires
+//! them.
 
 mod record;
 mod stream;
@@ -29,10 +28,10 @@ use crate::{
 pub use record::EventRecord;
 pub use stream::{Backlog, EventBlock};
 
-/// Size after which a block gets no further event, in bytes.
+/// Target size of a block. A block may exceed it by one event.
 const BLOCK_BYTES: usize = 128 << 10;
 
-/// The events of all servers. Clones share them.
+/// Storage handle for the cluster-wide event log. Clones share the same subscriber filters.
 #[derive(Clone)]
 pub struct Events {
     db: Db,
@@ -42,16 +41,16 @@ pub struct Events {
 
 #[derive(Default)]
 struct Subscribers {
-    /// The types of all filters.
+    /// Union of all filters' event types, as a bitmask.
     types: AtomicU64,
     filters: ArcSwap<Vec<Filter>>,
 }
 
-/// An event that is not written yet.
+/// An encoded event that has not been written yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewEvent {
     id: LogId,
-    /// Its [`EventRecord`].
+    /// The serialized [`EventRecord`].
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -64,27 +63,30 @@ impl Events {
         }
     }
 
-    /// Sets the filters of all subscribers. This process writes only the events that match one.
+    /// Replaces the subscriber filters. This node writes only events that match at least one of them.
     pub fn set_filters(&self, filters: Vec<Filter>) {
         let types: EventTypes = filters.iter().map(|filter| filter.types).collect();
         self.subscribers.filters.store(Arc::new(filters));
         self.subscribers.types.store(types.0, Ordering::Release);
     }
 
-    /// Whether somebody may want events of this type. It is cheap: ask it before the data of an event is collected.
+    /// Returns whether any subscriber may want events of this type. The check is cheap, so do it before collecting
+    /// event data.
     #[must_use]
     pub fn are_wanted(&self, kind: EventType) -> bool {
         EventTypes(self.subscribers.types.load(Ordering::Acquire)).contains(kind)
     }
 
-    /// Creates an event of a host; `None` if nobody wants it. Events of the whole server have an empty host.
+    /// Creates an event for `host`, or returns `None` if no filter matches. Pass an empty host for server-wide events.
     #[must_use]
     pub fn create(&self, host: &str, data: &EventData) -> Option<NewEvent> {
         self.create_for_message(self.ids.next_id(), [host, ""], data, || None)
     }
 
-    /// Like [`Self::create`], for a message between two hosts. `id` is a new ID of the message log, such as that of the
-    /// message. `content` is only called if a subscriber may read it.
+    /// Like [`Self::create`], but for a message between two hosts.
+    ///
+    /// `id` must be a fresh log ID, such as the message's own. `content` is called only if a matching subscriber may
+    /// read message content.
     pub fn create_for_message(
         &self,
         id: LogId,
@@ -105,7 +107,7 @@ impl Events {
         Some(NewEvent { id, bytes })
     }
 
-    /// Writes an event about an account, which must still be in the table.
+    /// Writes an event about an account, whose row must still exist.
     #[crate::boxed]
     pub(crate) async fn write_of_account(
         &self,
@@ -124,7 +126,7 @@ impl Events {
 }
 
 impl Transaction {
-    /// Writes events. A second attempt after a lost connection writes nothing twice.
+    /// Stages events. Idempotent, so it is safe to retry after a lost connection.
     #[crate::boxed]
     pub(crate) async fn write_events(&mut self, events: &[NewEvent]) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
@@ -144,7 +146,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Bare JID and host of an account.
+    /// Returns an account's bare JID and host domain.
     pub(crate) async fn address_of(&mut self, account: AccountId) -> Result<Option<(String, String)>, StorageError> {
         const ADDRESS: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
@@ -155,10 +157,10 @@ impl Transaction {
     }
 }
 
-/// An event with its ID, as the bytes of its record.
+/// An event's ID and serialized record.
 type Encoded<'a> = (LogId, &'a [u8]);
 
-/// Divides events into blocks, each with its bytes.
+/// Splits `events` into blocks, yielding each block's events and their concatenated bytes.
 fn blocks<'a, 'e>(mut events: &'a [Encoded<'e>]) -> impl Iterator<Item = (&'a [Encoded<'e>], Vec<u8>)> {
     std::iter::from_fn(move || {
         let (mut bytes, mut count) = (Vec::new(), 0);
@@ -166,7 +168,10 @@ fn blocks<'a, 'e>(mut events: &'a [Encoded<'e>]) -> impl Iterator<Item = (&'a [E
             bytes.extend_from_slice(events[count].1);
             count += 1;
         }
-        Some((events.split_off(..count)?, bytes)).filter(|_| count > 0)
+        if count == 0 {
+            return None;
+        }
+        Some((events.split_off(..count)?, bytes))
     })
 }
 

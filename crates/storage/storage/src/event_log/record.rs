@@ -1,4 +1,5 @@
-//! The stored form of an event. Its data is JSON already, so a server passes on events of later versions, too.
+//! Storage encoding for events. Payloads are stored as ready-made JSON, so a node can forward events written by a newer
+//! version.
 
 use std::fmt::Write as _;
 
@@ -9,8 +10,8 @@ use crate::{
     events::{Content, EventData, EventType, Filter, Subject},
 };
 
-/// An event in a block.
-// Stored: never change the fields.
+/// A stored event, borrowed from its block.
+// This layout is persisted, so the fields must never change.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct EventRecord<'a> {
     id: i64,
@@ -27,7 +28,7 @@ pub struct EventRecord<'a> {
 
 impl<'a> EventRecord<'a> {
     pub(super) fn encode(id: LogId, subject: &Subject<'_>, data: &EventData, content: Option<&Content>) -> Vec<u8> {
-        const PLAIN: &str = "events have only texts and numbers";
+        const PLAIN: &str = "events contain only strings and numbers";
         let data = serde_json::to_string(data).expect(PLAIN);
         let content = content.map_or_else(String::new, |it| serde_json::to_string(it).expect(PLAIN));
         let record = EventRecord {
@@ -41,25 +42,26 @@ impl<'a> EventRecord<'a> {
         postcard::to_extend(&record, Vec::with_capacity(data.len() + content.len() + 160)).expect(PLAIN)
     }
 
-    /// The events of a block, each with its bytes.
+    /// Iterates over the records in `block`, yielding each with its encoded bytes.
     pub(super) fn decode(mut block: &'a [u8]) -> impl Iterator<Item = (Self, &'a [u8])> {
         std::iter::from_fn(move || match postcard::take_from_bytes::<Self>(block) {
             Ok((record, rest)) => Some((record, block.split_off(..block.len() - rest.len())?)),
             Err(_) if block.is_empty() => None,
             Err(error) => {
-                tracing::error!(target: "events", %error, "stored events are damaged; they are left out");
+                tracing::error!(target: "events", %error, "skipping corrupt stored events");
                 None
             }
         })
     }
 
-    /// ID of the event.
+    /// Returns the event's ID, which also encodes its timestamp.
     #[must_use]
     pub fn id(&self) -> LogId {
         LogId::from_raw(self.id)
     }
 
-    /// The event as a subscriber gets it: an [`crate::events::Event`] in JSON, on one line. `None` if the filter leaves it out.
+    /// Renders the record for a subscriber as a single-line JSON [`crate::events::Event`]. Returns `None` if `filter`
+    /// excludes it or its type is unknown.
     #[must_use]
     pub fn to_json(&self, position: i64, filter: &Filter, clock: &ServerClock) -> Option<String> {
         let subject = Subject {

@@ -1,7 +1,7 @@
-//! The stream of all events, in one order for the whole cluster.
+//! The event stream, which is totally ordered across the cluster.
 //!
-//! A position is the time at which its event was numbered, in microseconds since 1970, or the one after the last. So
-//! cursors stay valid if the database goes back to a backup.
+//! An event's position is the Unix time in microseconds at which it was sequenced, or the previous position plus one if
+//! that is greater. Cursors therefore stay valid after the database is restored from a backup.
 
 use jiff::Timestamp;
 
@@ -9,52 +9,53 @@ use super::{EventRecord, Events, blocks, length};
 use crate::db::{Row, Sql, args, many};
 use crate::{Cutoff, LogId, StorageError};
 
-/// Blocks, and bytes of them, that are numbered in one transaction.
+/// Maximum `(blocks, bytes)` sequenced per transaction.
 const NUMBERED_MAX: (i64, i64) = (1_000, 8 << 20);
 
-/// Blocks, and bytes of them, that a reader gets at once.
+/// Maximum `(blocks, bytes)` returned per read.
 const READ_MAX: (i64, i64) = (500, 512 << 10);
 
-/// Blocks that are deleted in one statement.
+/// Maximum number of blocks deleted per statement.
 const DELETED_MAX: i64 = 100;
 
-/// Consecutive events of the stream.
+/// A run of consecutive events in the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventBlock {
-    /// Position of the event before the first one. A reader whose cursor is smaller has missed events.
+    /// Position of the event that precedes this block. A reader with a lower cursor has missed events.
     pub after_position: i64,
     first_position: i64,
     bytes: Vec<u8>,
 }
 
-/// The events behind a cursor.
+/// Summary of the events after a cursor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Time at which the first one was numbered. `None` if there is none.
+    /// When the oldest of them was sequenced, or `None` if the backlog is empty.
     pub since: Option<Timestamp>,
-    /// Size of all, in bytes.
+    /// Total size in bytes.
     pub bytes: u64,
-    /// Position of the last event that has expired, if that is behind the cursor.
+    /// Position of the last expired event, if the cursor had not reached it.
     pub expired: Option<i64>,
 }
 
 impl EventBlock {
-    /// Its events, each with its position.
+    /// Iterates over the block's events and their positions.
     pub fn events(&self) -> impl Iterator<Item = (i64, EventRecord<'_>)> {
         (self.first_position..).zip(EventRecord::decode(&self.bytes).map(|(record, _)| record))
     }
 }
 
 impl Events {
-    /// The greatest ID of the events that are committed, and not in the stream yet.
+    /// Returns the highest ID among events that are committed but not yet sequenced.
     #[crate::boxed]
     pub async fn newest_unnumbered(&self) -> Result<Option<LogId>, StorageError> {
         let row = self.db.row("SELECT MAX(last_id) FROM new_events", args![]).await?;
         Ok(row.map_or(Ok(None), |row| row.maybe_int(0))?.map(LogId::from_raw))
     }
 
-    /// Moves committed events up to this ID to the stream, in the order of their IDs. Returns `false` if they were too
-    /// many for one call. Several servers may call it at the same time.
+    /// Moves staged events with IDs up to `up_to` into the stream, in ID order.
+    ///
+    /// Returns `false` if there were too many for one call. Safe to call concurrently from several nodes.
     #[crate::boxed]
     pub async fn number(&self, up_to: LogId, now: Timestamp) -> Result<bool, StorageError> {
         const SIZES: &str = "SELECT id, bytes FROM new_events WHERE id <= ? ORDER BY id LIMIT ?";
@@ -86,6 +87,7 @@ impl Events {
         let mut events: Vec<_> = events.map(|(record, bytes)| (record.id(), bytes)).collect();
         events.sort_by_key(|(id, _)| *id);
         events.dedup_by_key(|(id, _)| *id);
+        // A staged block can straddle the horizon, so put its later events back.
         let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= horizon));
         tx.add_new_events(KEEP.into(), later).await?;
 
@@ -102,7 +104,7 @@ impl Events {
         Ok(left_out.is_none())
     }
 
-    /// Position of the last event in the stream; 0 before the first.
+    /// Returns the position of the last event in the stream, or 0 if there has been none.
     #[crate::boxed]
     pub async fn last_position(&self) -> Result<i64, StorageError> {
         counter(
@@ -112,7 +114,7 @@ impl Events {
         )
     }
 
-    /// Reads the next blocks behind a cursor. The first one may have earlier events, too.
+    /// Reads the next blocks after a cursor. The first block may also contain earlier events.
     #[crate::boxed]
     pub async fn read(&self, after: i64) -> Result<Vec<EventBlock>, StorageError> {
         const SIZES: &str =
@@ -138,13 +140,13 @@ impl Events {
             .collect()
     }
 
-    /// Describes the events behind a cursor.
+    /// Summarizes the events after a cursor.
     #[crate::boxed]
     pub async fn backlog(&self, after: i64) -> Result<Backlog, StorageError> {
         const NEXT: &str = "SELECT after_position, first_position, \
                             (SELECT value FROM counters WHERE name = 'event_bytes') - bytes_before \
                             FROM event_blocks WHERE last_position > ? ORDER BY last_position LIMIT 1";
-        // Read first: a block that comes in between must not look like an expired one.
+        // Read the position first, so that a block added between the two queries is not mistaken for an expired one.
         let last = self.last_position().await?;
         let row = self.db.row(NEXT, args![after]).await?;
         let expired = row.as_ref().map_or(Ok(last), |row| row.int(0))?;
@@ -155,8 +157,8 @@ impl Events {
         })
     }
 
-    /// Deletes the events before a time, and the oldest ones while all have more than `max_bytes`. Returns the number of
-    /// deleted blocks.
+    /// Deletes events older than the cutoff, plus the oldest events as needed to fit within `max_bytes`. Returns the
+    /// number of blocks deleted.
     #[crate::boxed]
     pub async fn expire(&self, before: Cutoff, max_bytes: u64) -> Result<u64, StorageError> {
         const OLDEST: &str = "SELECT last_position, \
@@ -178,11 +180,12 @@ impl Events {
 }
 
 fn counter(row: Option<Row>) -> Result<i64, StorageError> {
-    row.ok_or_else(|| StorageError::corrupt("a counter of the events is missing"))?
+    row.ok_or_else(|| StorageError::corrupt("an event counter is missing"))?
         .int(0)
 }
 
-/// Number of the first blocks that are within the limits; at least one. The second column of a row is its size.
+/// Counts the leading blocks that fit within the limits, always admitting the first. Each row's second column is the
+/// block size.
 fn fitting(sizes: &[Row], (max_blocks, max_bytes): (i64, i64)) -> Result<usize, StorageError> {
     let mut bytes = 0;
     for (count, row) in sizes.iter().enumerate() {

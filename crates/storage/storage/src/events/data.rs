@@ -1,4 +1,4 @@
-//! The data of events.
+//! Event payloads.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -18,49 +18,49 @@ macro_rules! data {
     )+};
 }
 
-// In brackets: the fields that filters compare with their addresses.
+// The brackets list the fields that JID filters match against.
 data! {
     /// An account.
     AccountData [jid] {
-        /// Its bare JID.
+        /// The account's bare JID.
         pub jid: String,
     }
 
-    /// The session of a client.
+    /// A client session.
     SessionData [jid] {
-        /// Its full JID.
+        /// The session's full JID.
         pub jid: String,
-        /// IP address of the client. None if the session was lost with its server.
+        /// The client's IP address. Null if the session was lost in a node failure.
         pub ip: Option<String>,
-        /// Name of the client's software, if that is known.
+        /// Name of the client software, if known.
         pub software: Option<String>,
-        /// Name of its server. None if the session was lost with that server.
+        /// Name of the node serving the session. Null if the session was lost in a node failure.
         pub server: Option<String>,
     }
 
-    /// A message from one person to another, or to a room of another server.
+    /// A message between two users, or to a room on a remote server.
     MessageData [from, to] {
         /// JID of the sender, often with a resource.
         pub from: String,
-        /// JID of the recipient, as the sender wrote it.
+        /// JID of the recipient, as addressed by the sender.
         pub to: String,
-        /// The type of the stanza: `chat`, `normal`, `headline` or `groupchat`.
+        /// The stanza type: `chat`, `normal`, `headline` or `groupchat`.
         pub kind: &'static str,
-        /// The ID that the sender has given it.
+        /// The message ID assigned by the sender.
         pub id: Option<String>,
-        /// Its ID at the recipient's account (XEP-0359), if it is stored there.
+        /// The stanza ID (XEP-0359) in the recipient's account, if the message was stored there.
         pub stanza_id: Option<String>,
     }
 
     /// A room.
     RoomData [room] {
-        /// Its JID.
+        /// JID of the room.
         pub room: String,
-        /// Bare JID of its first owner. Only in `room.created`.
+        /// Bare JID of the room's first owner. Set only in `room.created`.
         pub creator: Option<String>,
     }
 
-    /// A user in a room.
+    /// A room occupant.
     OccupantData [room, jid] {
         /// JID of the room.
         pub room: String,
@@ -74,45 +74,45 @@ data! {
     RoomMessageData [room, from] {
         /// JID of the room.
         pub room: String,
-        /// Real JID of the sender. For a webhook of the room, the domain of its host.
+        /// The sender's real JID. For a room webhook, this is the host's domain.
         pub from: String,
-        /// Nickname of the sender. None if the room itself speaks.
+        /// The sender's nickname. Null if the message is from the room itself.
         pub nickname: Option<String>,
-        /// The ID that the sender has given it.
+        /// The message ID assigned by the sender.
         pub id: Option<String>,
-        /// Its ID in the room (XEP-0359), if it is stored there.
+        /// The stanza ID (XEP-0359) in the room, if the message was stored there.
         pub stanza_id: Option<String>,
     }
 
-    /// The affiliation of a user with a room.
+    /// A user's affiliation with a room.
     AffiliationData [room, jid] {
         /// JID of the room.
         pub room: String,
         /// Bare JID of the user, or a domain.
         pub jid: String,
-        /// The new one: `owner`, `admin`, `member`, `none` or `outcast`.
+        /// The new affiliation: `owner`, `admin`, `member`, `none` or `outcast`.
         pub affiliation: &'static str,
     }
 
     /// A report of spam or abuse (XEP-0377).
     ReportData [reporter, reported] {
-        /// Bare JID of the user who reports.
+        /// Bare JID of the reporting user.
         pub reporter: String,
         /// The reported JID.
         pub reported: String,
         /// `spam`, `abuse`, or a URN.
         pub reason: String,
-        /// The user's explanation. It may be empty.
+        /// The reporter's explanation. May be empty.
         pub text: String,
     }
 
     /// An uploaded file.
     FileData [owner] {
-        /// ID for `DELETE /files/{id}`. It is no part of the file's address.
+        /// ID for use with `DELETE /files/{id}`. Not part of the download URL.
         pub id: String,
-        /// Bare JID of the account that has uploaded it.
+        /// The uploader's bare JID.
         pub owner: String,
-        /// Name.
+        /// File name.
         pub name: String,
         /// Media type.
         pub media_type: String,
@@ -120,25 +120,25 @@ data! {
         pub bytes: u64,
     }
 
-    /// An entry of the audit log.
+    /// An audit log entry.
     OperationData [target] {
         /// ID of the entry.
         pub id: String,
-        /// The administrator, token or program.
+        /// The administrator, token or API client that performed the operation.
         pub actor: String,
         /// The operation, such as `account.lock`.
         pub operation: String,
-        /// The object that it changes or reads.
+        /// The object that the operation reads or changes.
         pub target: String,
-        /// Its outcome. That of a refusal begins with `refused`. Only in `operation.finished`.
+        /// The outcome, which starts with `refused` if the operation was rejected. Set only in `operation.finished`.
         pub outcome: Option<String>,
     }
 
-    /// A server.
+    /// A Hearth node.
     ServerData [] {
-        /// Its name. None if it was removed from the list of servers.
+        /// The node's name. Null if the node has been removed from the registry.
         pub name: Option<String>,
-        /// Number of its node.
+        /// The node's ID.
         pub node: u64,
     }
 }
@@ -147,10 +147,11 @@ data! {
 #[derive(Debug, Clone, Serialize, ToSchema)]
 #[schema(as = MessageContent)]
 pub struct Content {
-    /// Its text; several languages are on several lines. That of an encrypted message only says that it is encrypted.
+    /// The message body, with each language on its own line. For an encrypted message, this is only a notice that it is
+    /// encrypted.
     pub body: Option<String>,
-    /// Its subject.
+    /// The message subject.
     pub subject: Option<String>,
-    /// The whole stanza.
+    /// The complete stanza.
     pub xml: String,
 }

@@ -1,39 +1,40 @@
-//! The choice of events for one subscriber.
+//! Per-subscriber event filters.
 
 use std::collections::HashSet;
 
 use crate::events::EventType;
 
-/// A set of types of events.
+/// A set of event types, stored as a bitmask.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EventTypes(pub u64);
 
-/// What a filter looks at. Texts that an event lacks are empty.
+/// The event attributes that a filter matches against. Unused array elements are empty strings.
 #[derive(Debug, Clone, Copy)]
 pub struct Subject<'a> {
     /// Type of the event.
     pub kind: EventType,
-    /// The hosts whose administrators may know of it.
+    /// The hosts whose administrators may see the event.
     pub hosts: [&'a str; 2],
-    /// Bare JIDs that it is about.
+    /// Bare JIDs that the event concerns.
     pub addresses: [&'a str; 2],
 }
 
-/// The events that one subscriber gets.
+/// Selects the events that one subscriber receives.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Their types.
+    /// The subscribed event types.
     pub types: EventTypes,
-    /// Their host. `None`: all hosts, and the events of the server.
+    /// Restricts events to one host. `None` matches all hosts as well as server-wide events.
     pub host: Option<String>,
-    /// Bare JIDs and domains, of which an event must have one. Empty: any.
+    /// If not empty, an event must concern one of these bare JIDs or domains.
     pub addresses: HashSet<String>,
-    /// Whether the subscriber gets the contents of messages.
+    /// Whether the subscriber receives message content.
     pub with_texts: bool,
 }
 
 impl EventTypes {
-    /// The types that a pattern names: one (`room.created`), those of a subject (`room.*`), or all (`*`).
+    /// Returns the types that match `pattern`: a single type (`room.created`), a category (`room.*`) or everything
+    /// (`*`).
     #[must_use]
     pub fn matching(pattern: &str) -> Self {
         let prefix = pattern
@@ -44,13 +45,13 @@ impl EventTypes {
         Self(types.fold(0, |all, kind| all | 1 << *kind as u32))
     }
 
-    /// The set without the types that reveal who writes to whom.
+    /// Removes the types that reveal who is messaging whom.
     #[must_use]
     pub fn without_messages(self) -> Self {
         Self(self.0 & !(Self::matching("message.*").0 | Self::matching("room.message").0))
     }
 
-    /// Whether the set has this type.
+    /// Returns whether `kind` is in the set.
     #[must_use]
     pub fn contains(self, kind: EventType) -> bool {
         self.0 & 1 << kind as u32 != 0
@@ -64,7 +65,7 @@ impl FromIterator<Self> for EventTypes {
 }
 
 impl Filter {
-    /// Whether the subscriber gets an event.
+    /// Returns whether the subscriber should receive the event.
     #[must_use]
     pub fn matches(&self, subject: &Subject<'_>) -> bool {
         let is_listed = |jid: &str| {

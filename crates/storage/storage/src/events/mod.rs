@@ -1,8 +1,8 @@
-//! Events for other programs: their types, their data, and the filters that choose among them.
+//! Event types, payloads and subscription filters for integrations.
 //!
-//! These types are the schema in the OpenAPI description. Programs rely on it: types and fields are only added.
+//! These types define the OpenAPI schema that API clients depend on, so types and fields may only be added.
 //!
-//! `storage` writes an event in the commit of its cause, and `integrations` delivers it.
+//! `storage` writes each event in the same transaction as its cause, and `integrations` delivers it.
 
 mod data;
 mod filter;
@@ -14,42 +14,42 @@ use utoipa::ToSchema;
 pub use data::*;
 pub use filter::{EventTypes, Filter, Subject};
 
-/// Something that has happened.
+/// An event delivered to a subscriber.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Event {
-    /// ID. An event that arrives again has the same one.
+    /// Unique ID. A redelivered event keeps the same ID.
     pub id: String,
-    /// Time at which it has happened.
+    /// When the event occurred.
     pub timestamp: Timestamp,
-    /// Position in the stream of all events. Send it as `after` to get the later ones.
+    /// Position in the event stream. Pass it as `after` to get subsequent events.
     pub cursor: String,
-    /// Type and data.
+    /// Event type and payload.
     #[serde(flatten)]
     pub data: EventData,
-    /// The text of a message. It is only there if an owner has allowed that.
+    /// Message content. Included only if an owner has allowed it.
     pub content: Option<Content>,
 }
 
 macro_rules! event_types {
     ($($(#[doc = $doc:tt])+ $variant:ident($data:ident) = $name:tt,)+) => {
-        /// Type and data of an event.
+        /// An event's type and payload.
         #[derive(Debug, Clone, Serialize, ToSchema)]
         #[serde(tag = "type", content = "data")]
         pub enum EventData {
             $($(#[doc = $doc])+ #[serde(rename = $name)] $variant($data),)+
         }
 
-        /// Type of an event.
+        /// An event's type, without its payload.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum EventType {
             $($(#[doc = $doc])+ $variant,)+
         }
 
         impl EventType {
-            /// All types.
+            /// Every event type, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// Name for programs, such as `account.created`.
+            /// Returns the API name, such as `account.created`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -57,7 +57,7 @@ macro_rules! event_types {
                 }
             }
 
-            /// The type with this name. `None` for one of a later version.
+            /// Looks up a type by API name. Returns `None` for types added in a newer version.
             #[must_use]
             pub fn named(name: &str) -> Option<Self> {
                 match name {
@@ -68,7 +68,7 @@ macro_rules! event_types {
         }
 
         impl EventData {
-            /// The type.
+            /// Returns the event's type.
             #[must_use]
             pub fn kind(&self) -> EventType {
                 match self {
@@ -76,7 +76,7 @@ macro_rules! event_types {
                 }
             }
 
-            /// Bare JIDs that the event is about. Those that it lacks are empty.
+            /// Returns the bare JIDs that the event concerns, padded with empty strings.
             #[must_use]
             pub fn addresses(&self) -> [&str; 2] {
                 let full = match self {
@@ -89,50 +89,50 @@ macro_rules! event_types {
 }
 
 event_types! {
-    /// An account was created, in any way.
+    /// An account was created, by any method.
     AccountCreated(AccountData) = "account.created",
     /// An account was locked.
     AccountLocked(AccountData) = "account.locked",
     /// An account was unlocked or approved.
     AccountUnlocked(AccountData) = "account.unlocked",
-    /// An account has a new password.
+    /// An account's password was changed.
     PasswordChanged(AccountData) = "account.password_changed",
     /// An account was deleted.
     AccountDeleted(AccountData) = "account.deleted",
-    /// A client has logged in.
+    /// A client logged in.
     SessionStarted(SessionData) = "session.started",
-    /// A client has logged out, or has not come back after it lost its connection.
+    /// A client logged out, or did not resume its session after losing its connection.
     SessionEnded(SessionData) = "session.ended",
-    /// A user has sent or received a message. One between two users of this server is one event.
+    /// A user sent or received a message. A message between two local users produces a single event.
     MessageSent(MessageData) = "message.sent",
-    /// A message is stored for a user who is offline.
+    /// A message was stored for an offline user.
     MessageOffline(MessageData) = "message.offline",
     /// A room was created.
     RoomCreated(RoomData) = "room.created",
-    /// A user has entered a room.
+    /// A user joined a room.
     RoomEntered(OccupantData) = "room.entered",
-    /// A user has left a room, or was removed.
+    /// A user left or was removed from a room.
     RoomLeft(OccupantData) = "room.left",
-    /// A room has sent a message or a new subject to its occupants.
+    /// A room broadcast a message or subject change to its occupants.
     RoomMessage(RoomMessageData) = "room.message",
-    /// A user has another affiliation with a room.
+    /// A user's affiliation with a room changed.
     RoomAffiliation(AffiliationData) = "room.affiliation_changed",
-    /// A room was destroyed, or has ended with its last occupant.
+    /// A room was destroyed, either explicitly or when its last occupant left.
     RoomDestroyed(RoomData) = "room.destroyed",
-    /// A user has reported spam or abuse.
+    /// A user reported spam or abuse.
     ReportCreated(ReportData) = "report.created",
-    /// A user has uploaded a file.
+    /// A user uploaded a file.
     FileUploaded(FileData) = "file.uploaded",
-    /// A file was deleted, or has expired.
+    /// A file was deleted or expired.
     FileDeleted(FileData) = "file.deleted",
-    /// An operation of an administrator begins.
+    /// An administrative operation started.
     OperationStarted(OperationData) = "operation.started",
-    /// An operation of an administrator is done, or was refused.
+    /// An administrative operation finished or was rejected.
     OperationFinished(OperationData) = "operation.finished",
-    /// A server has started. It has no sessions from before.
+    /// A node started. None of its previous sessions remain.
     ServerStarted(ServerData) = "server.started",
-    /// A server has joined the cluster.
+    /// A node joined the cluster.
     ClusterJoined(ServerData) = "cluster.joined",
-    /// A server has left the cluster, or has failed.
+    /// A node left the cluster or failed.
     ClusterLeft(ServerData) = "cluster.left",
 }

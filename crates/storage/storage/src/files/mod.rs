@@ -1,11 +1,7 @@
-//! Uploaded files (XEP-0363): owners, names, sizes, and where the contents are.
+//! Metadata for uploaded files (XEP-0363): owner, name, size and content location.
 //!
-//! | topic | module |
-//! |---|---|
-//! | files, from the upload to the deletion | here |
-//! | limits for uploads | `quota` |
-//! | contents in the database, in pieces | `pieces` |
-//! | files of the self-test | `self_test` |
+//! This module covers a file's lifecycle from upload to deletion. `quota` enforces upload quotas, `chunks` stores
+//! content in the database, and `self_test` handles self-test uploads.
 
 mod pieces;
 mod quota;
@@ -26,33 +22,33 @@ use crate::{
 pub use pieces::PIECE_BYTES;
 pub use quota::{FileQuota, FileRoom, FileUsage};
 
-/// A store for the contents of files.
+/// The store that holds a file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FilePlace {
-    /// A directory.
+    /// A file system directory.
     Directory,
     /// This database.
     Database,
-    /// A server with the protocol of Amazon S3.
+    /// An S3-compatible bucket.
     S3,
 }
 
 /// A file that is about to be uploaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewFile {
-    /// Random id.
+    /// Random ID, which becomes part of the download URL.
     pub id: String,
-    /// The account that uploads it.
+    /// The uploading account.
     pub account: AccountId,
-    /// Name, without a path.
+    /// File name, without a path.
     pub name: String,
-    /// Media type, as in `image/jpeg`.
+    /// Media type, such as `image/jpeg`.
     pub media_type: String,
-    /// Size.
+    /// Size in bytes.
     pub bytes: u64,
-    /// Store that gets the content.
+    /// The store that will receive the content.
     pub place: FilePlace,
-    /// End of the time for the upload.
+    /// Deadline for completing the upload.
     pub expires_at: Timestamp,
 }
 
@@ -61,47 +57,47 @@ pub struct NewFile {
 pub enum FileBegun {
     /// The upload may begin.
     Done,
-    /// There is a file with this id already.
+    /// A file with this ID already exists.
     Exists,
-    /// There is no room. The value says why.
+    /// The upload would exceed the given quota.
     NoRoom(FileRoom),
 }
 
-/// A file.
+/// Metadata for an uploaded file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
-    /// Random id, part of the file's address. Whoever knows it can download the file.
+    /// Random ID that is part of the download URL. Treat it as a secret, because it grants access to the file.
     pub id: String,
-    /// Name of the file for administrators, from which nobody learns the id. See [`Files::id_of`].
+    /// Identifier shown to administrators, which does not reveal the ID. See [`Files::id_of`].
     pub handle: String,
-    /// Localpart of the account that uploaded it.
+    /// The uploader's localpart.
     pub localpart: String,
-    /// Domain of that account.
+    /// The uploader's domainpart.
     pub domain: String,
-    /// Name, without a path.
+    /// File name, without a path.
     pub name: String,
-    /// Media type.
+    /// Media type, such as `image/jpeg`.
     pub media_type: String,
-    /// Size.
+    /// Size in bytes.
     pub bytes: u64,
-    /// Store that has the content.
+    /// The store that holds the content.
     pub place: FilePlace,
     /// Time of the upload.
     pub created_at: Timestamp,
-    /// Time when it is deleted.
+    /// When the file is due for deletion.
     pub expires_at: Timestamp,
 }
 
-/// Filter for a list of files, the largest first.
+/// Filter for listing files, which are sorted largest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileFilter {
-    /// Only files of this account.
+    /// Matches only this account's files.
     pub account: Option<AccountId>,
-    /// Size and id of the last file of the previous page.
+    /// Pagination cursor: the size and ID of the last file on the previous page.
     pub after: Option<(u64, String)>,
 }
 
-/// The files of all accounts.
+/// Storage handle for uploaded files.
 #[derive(Clone)]
 pub struct Files {
     db: Db,
@@ -110,7 +106,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Maximum length of an id, in bytes.
+    /// Maximum length of a file ID, in bytes.
     pub const MAX_ID_BYTES: usize = 64;
     /// Maximum length of a media type, in bytes.
     pub const MAX_TYPE_BYTES: usize = 255;
@@ -121,27 +117,28 @@ impl Files {
         Self { db, clock, events }
     }
 
-    /// Adds a file whose upload begins, if there is room for it. Nobody can read it before [`Files::complete`].
+    /// Registers an upload if it fits within `quota`. The file is unreadable until [`Files::complete`] is called.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the file's id, name or type is too long.
+    /// [`StorageError::TooLarge`] if the file's ID, name or media type is too long.
     #[crate::boxed]
     pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<FileBegun, StorageError> {
         const ADD: &str = "INSERT INTO files (id, account_id, name, media_type, bytes, place, is_complete, created_at, \
                            expires_at) VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?)";
-        let id = key(StaticText("the file's id, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
-        let name = key(StaticText("the file's name, in bytes,"), &file.name, MAX_PART_BYTES)?;
+        let id = key(StaticText("the file ID, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
+        let name = key(StaticText("the file name, in bytes,"), &file.name, MAX_PART_BYTES)?;
         let media_type = key(
-            StaticText("the file's type, in bytes,"),
+            StaticText("the media type, in bytes,"),
             &file.media_type,
             Self::MAX_TYPE_BYTES,
         )?;
+
         let now = self.clock.now();
-        // This reads all sizes, so it must not keep other changes waiting. A few uploads may exceed this limit
-        // together.
+        // Summing all sizes is a full scan, so do it outside the transaction to avoid blocking other writers.
+        // Concurrent uploads may therefore slightly overshoot the total quota.
         let total = self.db.row(quota::TOTAL, args![]).await?;
         let mut tx = self.db.begin().await?;
-        // Uploads of one account run one after another here, so that they cannot exceed its limits together.
+        // Serialize the account's uploads so that they cannot race past its quota.
         tx.lock_account(file.account).await?;
         if tx.row("SELECT id FROM files WHERE id = ?", args![id]).await?.is_some() {
             return Ok(FileBegun::Exists);
@@ -153,6 +150,7 @@ impl Files {
         if room != FileRoom::Enough {
             return Ok(FileBegun::NoRoom(room));
         }
+
         let values = args![
             id,
             file.account,
@@ -168,8 +166,8 @@ impl Files {
         Ok(FileBegun::Done)
     }
 
-    /// Makes an uploaded file readable until `expires_at`. Returns `false` if it is gone: the upload took too long, or
-    /// the account was deleted.
+    /// Makes an uploaded file readable until `expires_at`. Returns `false` if the upload deadline has passed or the
+    /// account was deleted.
     #[crate::boxed]
     pub async fn complete(&self, id: &str, expires_at: Timestamp) -> Result<bool, StorageError> {
         const COMPLETE: &str = "UPDATE files SET is_complete = 1, expires_at = ? \
@@ -185,7 +183,8 @@ impl Files {
         tx.commit().await.map(|()| true)
     }
 
-    /// Runs a statement that deletes a file, and returns whether it has found a row.
+    /// Runs a statement that deletes a file, writing a `file.deleted` event if it has subscribers. Returns whether a
+    /// row matched.
     async fn delete_by(&self, sql: &'static str, id: &str, values: &[Value<'_>]) -> Result<bool, StorageError> {
         if !self.events.are_wanted(EventType::FileDeleted) {
             return Ok(self.db.execute(sql, values).await? > 0);
@@ -229,7 +228,7 @@ impl Files {
         row.as_ref().map(StoredFile::read).transpose()
     }
 
-    /// Finds the id of the file with this [handle](StoredFile::handle).
+    /// Resolves a [handle](StoredFile::handle) to the file's ID.
     #[crate::boxed]
     pub async fn id_of(&self, handle: &str) -> Result<Option<String>, StorageError> {
         const IDS: &str = "SELECT id FROM files WHERE account_id = ?";
@@ -244,10 +243,10 @@ impl Files {
         Ok(ids.into_iter().find(|id| handle_of(account, id) == handle))
     }
 
-    /// Reads a page of a host's files, the largest first.
+    /// Reads a page of a host's files, largest first.
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &FileFilter, limit: u32) -> Result<Vec<StoredFile>, StorageError> {
-        // Without `+ 0`, SQLite would begin with all accounts of the host.
+        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
         const ALL: &str = select!(
             "WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND \
              f.id > ?)) ORDER BY f.bytes DESC, f.id LIMIT ?"
@@ -271,16 +270,18 @@ impl Files {
         rows.iter().map(StoredFile::read).collect()
     }
 
-    /// Makes a file unreadable. Nobody can upload a file with its id until `until`. Then the search for expired files
-    /// finds it. Returns `false` if it does not exist.
+    /// Makes a file unreadable, leaving a tombstone that blocks uploads with the same ID. The tombstone expires at
+    /// `until` and is then cleaned up like any expired file.
+    ///
+    /// Returns `false` if the file does not exist.
     #[crate::boxed]
     pub async fn expire(&self, id: &str, until: Timestamp) -> Result<bool, StorageError> {
         const EXPIRE: &str = "UPDATE files SET is_complete = 0, bytes = 0, expires_at = ? WHERE id = ?";
         self.delete_by(EXPIRE, id, args![until, id]).await
     }
 
-    /// Finds files whose contents can be deleted: expired ones, interrupted uploads, and files of deleted accounts.
-    /// Returns at most [`Files::EXPIRED_BATCH_SIZE`], those after the id `after`.
+    /// Finds files whose content can be deleted: expired files, interrupted uploads and files of deleted accounts.
+    /// Returns at most [`Files::EXPIRED_BATCH_SIZE`], with IDs greater than `after`.
     #[crate::boxed]
     pub async fn expired(&self, after: &str) -> Result<Vec<(String, FilePlace)>, StorageError> {
         const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR (account_id IS NULL AND id NOT \
@@ -295,14 +296,14 @@ impl Files {
             .collect()
     }
 
-    /// Changes the store that has the content of a file. Returns `false` if the file does not exist.
+    /// Records that a file's content has moved to another store. Returns `false` if the file does not exist.
     #[crate::boxed]
     pub async fn set_place(&self, id: &str, place: FilePlace) -> Result<bool, StorageError> {
         const MOVE: &str = "UPDATE files SET place = ? WHERE id = ?";
         Ok(self.db.execute(MOVE, args![place.word(), id]).await? > 0)
     }
 
-    /// Removes a file whose content was deleted. Pieces in the database are deleted with it.
+    /// Removes the record of a file whose content has been deleted, along with any chunks stored in the database.
     #[crate::boxed]
     pub async fn remove(&self, id: &str) -> Result<(), StorageError> {
         self.delete_by("DELETE FROM files WHERE id = ?", id, args![id])
@@ -353,12 +354,12 @@ impl FilePlace {
             "directory" => Ok(Self::Directory),
             "database" => Ok(Self::Database),
             "s3" => Ok(Self::S3),
-            _ => Err(StorageError::corrupt("a file is at an unknown place")),
+            _ => Err(StorageError::corrupt("unknown file location")),
         }
     }
 }
 
-/// The number of the account, whose files are searched for it, and a hash of the id.
+/// Builds a handle from the account ID, which narrows the reverse lookup, and a hash of the file ID.
 fn handle_of(account: i64, id: &str) -> String {
     let digest = Sha256::digest(format!("handle {id}"));
     let hash = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
@@ -366,5 +367,5 @@ fn handle_of(account: i64, id: &str) -> String {
 }
 
 fn unsigned(number: i64) -> Result<u64, StorageError> {
-    u64::try_from(number).map_err(|_| StorageError::corrupt("a size is negative"))
+    u64::try_from(number).map_err(|_| StorageError::corrupt("negative file size"))
 }

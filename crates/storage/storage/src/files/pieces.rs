@@ -1,4 +1,4 @@
-//! Contents of files in the database, in pieces: a row for each. So a file is never in memory as a whole.
+//! Stores file content in the database as one row per chunk, so that a file is never held in memory in full.
 
 use std::ops::Range;
 
@@ -8,14 +8,14 @@ use super::Files;
 use crate::StorageError;
 use crate::db::{Sql, args};
 
-/// Size of a piece. Only the last one of a file is smaller.
+/// Size of every chunk except a file's last, which may be smaller.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
 impl Files {
-    /// Stores a piece of a file's content; the first one has the number 0.
+    /// Stores one chunk of a file. Chunks are numbered from 0.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the piece is larger than the size of a piece.
+    /// [`StorageError::TooLarge`] if `content` exceeds the chunk size.
     #[crate::boxed]
     pub async fn put_piece(&self, id: &str, number: u64, content: &[u8]) -> Result<(), StorageError> {
         const PUT: Sql = Sql::differing(
@@ -26,7 +26,7 @@ impl Files {
         );
         if content.len() > PIECE_BYTES {
             return Err(StorageError::TooLarge {
-                what: StaticText("a piece of a file, in bytes,"),
+                what: StaticText("a file chunk, in bytes,"),
                 limit: PIECE_BYTES,
             });
         }
@@ -35,8 +35,8 @@ impl Files {
         Ok(())
     }
 
-    /// Reads bytes of a piece of a file's content; `None` if the file does not have this piece. `part` counts from the
-    /// beginning of the piece. The result is shorter if the piece ends earlier.
+    /// Reads a byte range from a chunk, or returns `None` if the chunk does not exist. The range is relative to the
+    /// start of the chunk and is clamped to its end.
     #[crate::boxed]
     pub async fn piece(&self, id: &str, number: u64, part: Range<usize>) -> Result<Option<Vec<u8>>, StorageError> {
         const GET: Sql = Sql::differing(
@@ -50,7 +50,7 @@ impl Files {
         row.map(|row| row.bytes(0)).transpose()
     }
 
-    /// Deletes all pieces of a file's content.
+    /// Deletes all of a file's chunks.
     #[crate::boxed]
     pub async fn remove_pieces(&self, id: &str) -> Result<(), StorageError> {
         let remove = "DELETE FROM file_pieces WHERE file_id = ?";

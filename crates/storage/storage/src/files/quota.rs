@@ -1,4 +1,4 @@
-//! Limits for uploads.
+//! Upload quotas and storage usage.
 
 use std::time::Duration;
 
@@ -8,40 +8,40 @@ use super::{Files, unsigned};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
 
-/// Limits for uploads. Files count until they are deleted, and against the limits of a day for 24 hours.
+/// Upload quotas. A file counts toward the total until it is deleted, and toward the daily quotas for 24 hours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileQuota {
-    /// Files of one account in 24 hours.
+    /// Maximum number of files per account in 24 hours.
     pub day_files: u64,
-    /// Bytes of one account in 24 hours.
+    /// Maximum bytes per account in 24 hours.
     pub day_bytes: u64,
-    /// Bytes of all accounts.
+    /// Maximum bytes across all accounts.
     pub total_bytes: u64,
 }
 
-/// Whether there is room for a file.
+/// Result of checking an upload against the quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileRoom {
-    /// There is room.
+    /// The file fits.
     Enough,
-    /// The account has reached a limit of the day. Some room is free again at this time.
+    /// The account has reached a daily quota. Some capacity frees up at the given time.
     AccountFull(Timestamp),
-    /// The files of all accounts leave no room.
+    /// The file would exceed the server-wide quota.
     Full,
 }
 
-/// Files and their size.
+/// Storage used by uploaded files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FileUsage {
     /// Number of files.
     pub files: u64,
-    /// Size of all files.
+    /// Total size in bytes.
     pub bytes: u64,
 }
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// Number, size and oldest upload of an account's files since a time.
+/// Selects the count, total size and earliest upload time of an account's files since a given time.
 pub(super) const LAST_DAY: Sql = Sql::differing(
     "SELECT COUNT(*), CAST(COALESCE(SUM(bytes), 0) AS bigint), COALESCE(MIN(created_at), 0) FROM files \
      WHERE account_id = ? AND created_at > ?",
@@ -49,7 +49,7 @@ pub(super) const LAST_DAY: Sql = Sql::differing(
      WHERE account_id = ? AND created_at > ?",
 );
 
-/// Size of all files.
+/// Selects the total size of all files.
 pub(super) const TOTAL: Sql = Sql::differing(
     "SELECT CAST(COALESCE(SUM(bytes), 0) AS bigint) FROM files",
     "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM files",
@@ -60,14 +60,14 @@ pub(super) fn day_before(now: Timestamp) -> Timestamp {
 }
 
 impl FileQuota {
-    /// Whether a file of this size fits, given the answers to [`LAST_DAY`] and [`TOTAL`].
+    /// Checks whether a file of `bytes` bytes fits, given the results of [`LAST_DAY`] and [`TOTAL`].
     pub(super) fn room(
         &self,
         bytes: u64,
         last_day: Option<&Row>,
         total: Option<&Row>,
     ) -> Result<FileRoom, StorageError> {
-        let missing = || StorageError::corrupt("the database did not return the size of all files");
+        let missing = || StorageError::corrupt("the database did not return the total file size");
         let (last_day, total) = last_day.zip(total).ok_or_else(missing)?;
         let (files, day_bytes) = (unsigned(last_day.int(0)?)?, unsigned(last_day.int(1)?)?);
         if files >= self.day_files || day_bytes.saturating_add(bytes) > self.day_bytes {
@@ -81,7 +81,7 @@ impl FileQuota {
 }
 
 impl Files {
-    /// Whether an account may upload a file of this size now. [`Files::begin`] checks it again.
+    /// Checks whether an account may upload a file of this size now. [`Files::begin`] repeats the check.
     #[crate::boxed]
     pub async fn room(&self, account: AccountId, bytes: u64, quota: &FileQuota) -> Result<FileRoom, StorageError> {
         let since = day_before(self.clock.now());
@@ -90,10 +90,10 @@ impl Files {
         quota.room(bytes, last_day.as_ref(), total.as_ref())
     }
 
-    /// Number and size of a host's files.
+    /// Returns the count and total size of a host's files.
     #[crate::boxed]
     pub async fn usage(&self, host: HostId) -> Result<FileUsage, StorageError> {
-        // Without `+ 0`, SQLite would begin with all accounts of the host.
+        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
         const USAGE: Sql = Sql::differing(
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS bigint) FROM files f \
              JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",

@@ -1,17 +1,18 @@
-//! Files that the self-test uploads. They have no account, so no list and no event has them.
+//! Self-test uploads. They belong to no account, so they never appear in listings or events.
 
 use super::{FilePlace, Files, NewFile, StoredFile, unsigned};
 use crate::StorageError;
 use crate::db::{Row, args};
 
 impl Files {
-    /// Beginning of the id of each file of the self-test.
+    /// ID prefix for self-test uploads.
     pub const SELF_TEST_PREFIX: &str = "self-test-";
 
-    /// Adds a file of the self-test. Its account is not stored. If nobody removes it, [`Files::expired`] finds it.
+    /// Registers a self-test upload, ignoring `file.account`. If the file is never removed, [`Files::expired`]
+    /// eventually returns it.
     ///
     /// # Errors
-    /// [`StorageError::Conflict`] if there is a file with this id.
+    /// [`StorageError::Conflict`] if the ID is taken.
     #[crate::boxed]
     pub async fn add_for_self_test(&self, file: &NewFile) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO files (id, name, media_type, bytes, place, is_complete, created_at, expires_at) \
@@ -28,7 +29,7 @@ impl Files {
         self.db.execute(ADD, values).await.map(drop)
     }
 
-    /// Finds a file of the self-test that has not expired. Its handle, localpart and domain are empty.
+    /// Finds an unexpired self-test upload. Its handle, localpart and domain are empty.
     #[crate::boxed]
     pub async fn get_for_self_test(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         const GET: &str = "SELECT name, media_type, bytes, place, created_at, expires_at FROM files \

@@ -1,4 +1,4 @@
-//! Reads whole tables of another program, for an import.
+//! Streams whole tables from an external database for an import.
 
 use futures_util::TryStreamExt as _;
 use i18n::{Text, text};
@@ -6,30 +6,31 @@ use sqlx::{AssertSqlSafe, Column as _, Executor as _, Row as _};
 
 use super::{Connection, ForeignDatabase, failed};
 
-/// Receives the rows of the tables that it wants.
+/// A visitor that selects tables and receives their rows.
 pub trait TableReader: Send {
-    /// Whether the table with this name is wanted.
+    /// Returns whether `table` should be read.
     fn wants(&self, table: &str) -> bool;
 
-    /// Begins a table of a schema, right before its first row.
+    /// Starts a new table. Called immediately before the table's first row.
     ///
     /// # Errors
-    /// Any error ends the reading.
+    /// Returning an error aborts the read.
     fn table(&mut self, schema: &str, name: &str, columns: &[&str]) -> Result<(), Text>;
 
-    /// Takes the next row of that table. Numbers are text, and `None` is NULL.
+    /// Receives the current table's next row. Numbers are passed as text, and NULL as `None`.
     ///
     /// # Errors
-    /// Any error ends the reading.
+    /// Returning an error aborts the read.
     fn row(&mut self, values: &[Option<&[u8]>]) -> Result<(), Text>;
 }
 
 impl ForeignDatabase {
-    /// Reads tables as they are at one moment, in a transaction that cannot write. Returns the number of other connections
-    /// that the same user, or a Java program, has to the database.
+    /// Streams tables to `reader` from a consistent, read-only snapshot.
+    ///
+    /// Returns the number of other connections to the database from the same user or from JDBC clients.
     ///
     /// # Errors
-    /// If the database does not answer or is SQLite, or the reader fails.
+    /// Fails if the database is unavailable or is SQLite, or if `reader` returns an error.
     #[crate::boxed]
     pub async fn read_tables(&self, reader: &mut dyn TableReader) -> Result<usize, Text> {
         // Statements without parameters return all values as text.

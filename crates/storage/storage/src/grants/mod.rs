@@ -1,11 +1,12 @@
-//! The revocation policy: which kinds of access end with which event.
+//! The revocation policy, which defines the kinds of access that each event revokes.
 //!
 //! **Invariant:** an event and its revocations commit together, and every node enforces what the database says.
 //!
 //! 1. The transaction that causes a [`RevocationEvent`] calls `Transaction::revoke`, which applies
 //!    [`GrantKind::after`] to every kind and journals the change.
-//! 2. Tokens, cookies and links are looked up on each use, so they stop working with the commit.
-//! 3. Each node validates its sessions against [`AccountAccess`](crate::AccountAccess) when the journal names the account.
+//! 2. Tokens, cookies and links are looked up on each use, so they stop working as soon as the transaction commits.
+//! 3. Each node revalidates an account's sessions against [`AccountAccess`](crate::AccountAccess) when the account
+//!    appears in the journal.
 //! 4. A grant that is created concurrently is checked against its [`Parent`] or login under the account's row lock.
 
 mod parents;
@@ -29,7 +30,7 @@ macro_rules! described {
             /// Every variant, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// English description for the manual.
+            /// Returns the English description used in the manual.
             #[must_use]
             pub fn description(self) -> &'static str {
                 match self {
@@ -49,17 +50,18 @@ described! {
         PushRegistration = "push registrations",
         FastToken = "FAST tokens",
         DevicePassword = "device passwords",
-        WebChatLogin = "web chat logins",
+        WebChatLogin = "web client logins",
         PortalCookie = "account portal logins",
-        ConsoleCookie = "console logins",
+        ConsoleCookie = "admin console logins",
         Role = "administrator role",
         ApiToken = "API tokens",
         ScopedToken = "scoped tokens (bots and feed readers)",
-        // Kinds are revoked in this order, and `bind_recovery_link` relies on the address preceding the links.
-        RecoveryAddress = "recovery address",
-        RecoveryConfirmation = "pending recovery address confirmation",
-        PasswordLink = "password links for the account",
-        IssuedPasswordLink = "password links it created",
+        // Kinds are revoked in this order. `bind_recovery_link` relies on the recovery email address being revoked
+        // before the links.
+        RecoveryAddress = "recovery email address",
+        RecoveryConfirmation = "pending recovery email confirmation",
+        PasswordLink = "password reset links for the account",
+        IssuedPasswordLink = "password reset links it created",
         Invitation = "invitations it created",
         Webhook = "webhooks",
         Hook = "policy hooks",
@@ -70,13 +72,13 @@ described! {
 described! {
     /// A change that takes access away from an account.
     RevocationEvent {
-        PasswordChanged = "Password changed (the client that changed it keeps its session and push; a reset by email keeps the recovery address)",
+        PasswordChanged = "Password changed (the client that changed it keeps its session and push; a reset by email keeps the recovery email address)",
         BackendPasswordChanged = "Password changed in the authentication backend",
         BackendEntryChanged = "Entry changed in a directory that does not record password changes",
         BackendChanged = "Account moved to another backend",
         BackendRemoved = "Backend removed",
         DroppedByBackend = "User removed or disabled in the backend (with stable IDs, the last owner's role and an SSO user's manually granted role remain)",
-        IdentityReplaced = "Account relinked to a new backend identity of the same person",
+        IdentityReplaced = "Account relinked to a new backend identity for the same user",
         SignOnEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
         LoggedOutEverywhere = "Log out everywhere",
@@ -92,17 +94,18 @@ described! {
 }
 
 described! {
-    /// What an event does to a grant.
+    /// The effect of an event on a grant.
     GrantOutcome {
         End = "Ends",
         Disable = "Disabled until it is saved again",
-        Suspend = "Refused until the event is undone",
+        Suspend = "Rejected until the event is undone",
         Keep = "Remains",
     }
 }
 
 impl GrantKind {
-    /// The revocation policy. It has no wildcards, so a new kind or event does not compile until it is decided.
+    /// Returns the effect of `event` on this kind of grant. The match deliberately has no wildcards, so a new kind or
+    /// event does not compile until its policy is defined.
     ///
     /// Console logins, API tokens and ad-hoc commands always act with the account's current role.
     #[must_use]
@@ -124,7 +127,7 @@ impl GrantKind {
                 | PortalCookie | ConsoleCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => End,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
             },
-            // The change may be a new phone number, which must not disconnect anybody.
+            // The change may be as trivial as a new phone number, which must not disconnect the user.
             BackendEntryChanged => match self {
                 FastToken | PortalCookie | ConsoleCookie | PasswordLink => End,
                 Session | UnboundStream | DetachedSession | PushRegistration | DevicePassword | WebChatLogin | Role
@@ -137,7 +140,7 @@ impl GrantKind {
                 | Invitation | RecoveryAddress | RecoveryConfirmation => End,
                 Webhook | Hook | RoomWebhook => Disable,
             },
-            // After this event and the next, apps that hold another credential reconnect.
+            // After this event and the next, clients that hold another credential can reconnect.
             SignOnEnded => match self {
                 Session | UnboundStream | DetachedSession | DevicePassword | WebChatLogin | PortalCookie
                 | ConsoleCookie => End,
@@ -162,7 +165,7 @@ impl GrantKind {
                 | PortalCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink | Invitation
                 | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
-            // Somebody with fewer rights may hold a password link for the account.
+            // A less privileged user may be holding a password reset link for the account.
             RoleGranted => match self {
                 PasswordLink | RecoveryConfirmation => End,
                 RecoveryAddress => Disable,

@@ -1,4 +1,4 @@
-//! Grants that an account creates for others. They end with the role or API token that authorised them.
+//! Grants that an account creates for others. They are revoked along with the role or API token that authorized them.
 
 use jiff::Timestamp;
 
@@ -9,10 +9,10 @@ use crate::administrators::ROLE_OF;
 use crate::db::{Sql, Transaction, args};
 use crate::{Account, AccountId, Administrators, Role, StorageError};
 
-/// The authority under which a link, API token or integration is created.
+/// The grantor of a link, API token or integration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parent {
-    /// The creator; `None` for the server itself and its command line, whose authority never ends.
+    /// The creator, or `None` for the server itself and the CLI, whose access cannot be revoked.
     pub account: Option<AccountId>,
     /// The role that the creator acts with, if any.
     pub role: Option<Role>,
@@ -20,31 +20,32 @@ pub struct Parent {
     pub token: Option<String>,
 }
 
-/// Something that an administrator has set up.
+/// A link, API token or integration created by an administrator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChildGrant {
-    /// Its kind.
+    /// The kind of grant.
     pub kind: GrantKind,
-    /// Its name, or the ID of a link.
+    /// The grant's name or, for a link, its ID.
     pub name: String,
 }
 
 impl Parent {
-    /// The server itself, or its command line.
+    /// The server itself, or the CLI.
     pub const SERVER: Self = Self {
         account: None,
         role: None,
         token: None,
     };
 
-    /// Value of the `parent_account` column.
+    /// Returns the value for the `parent_account` column.
     pub(crate) fn account_column(&self) -> Option<i64> {
         self.account.map(AccountId::get)
     }
 }
 
 impl GrantKind {
-    /// Whether another owner can take it over. API tokens and password links would let their creator back in.
+    /// Returns whether this kind of grant can be transferred to another owner. API tokens and password reset links
+    /// cannot, because their creator could use them to regain access.
     #[must_use]
     pub fn is_transferable(self) -> bool {
         matches!(self, Self::Invitation | Self::Webhook | Self::Hook | Self::RoomWebhook)
@@ -52,10 +53,10 @@ impl GrantKind {
 }
 
 impl Administrators {
-    /// Lists an account's API tokens, and the valid links and the integrations that it has created.
+    /// Lists an account's API tokens, along with the valid links and the integrations that it created.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if a database query fails.
     #[crate::boxed]
     pub async fn child_grants(&self, account: AccountId) -> Result<Vec<ChildGrant>, StorageError> {
         use GrantKind::*;
@@ -93,8 +94,10 @@ impl Administrators {
 }
 
 impl Transaction {
-    /// Fails with [`StorageError::Conflict`] if the parent was revoked after the request was authorised. Otherwise a
-    /// later revocation waits for this transaction, and so sees the new grant.
+    /// Locks and revalidates `parent`, failing with [`StorageError::Conflict`] if it was revoked after the request was
+    /// authorized.
+    ///
+    /// Any later revocation waits for this transaction, and therefore sees the new grant.
     #[crate::boxed]
     pub(crate) async fn hold_parent(&mut self, parent: &Parent, now: Timestamp) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
@@ -113,7 +116,7 @@ impl Transaction {
         }
         is_valid
             .then_some(())
-            .ok_or_else(|| StorageError::gone("the authorising access has been revoked"))
+            .ok_or_else(|| StorageError::gone("the access that authorized this request has been revoked"))
     }
 
     pub(crate) async fn role_of(&mut self, account: AccountId) -> Result<Option<Role>, StorageError> {

@@ -17,14 +17,14 @@ struct Leaver {
     localpart: String,
     /// Expiry of a temporary lock.
     until: Option<Timestamp>,
-    /// An account that was created after this time is a namesake.
+    /// Deletion time. An account created later merely shares the name.
     deleted_at: Option<Timestamp>,
-    /// Whether it was deleted or dropped, and not merely locked.
+    /// Whether the account was deleted or dropped by its backend, rather than just locked.
     is_gone: bool,
 }
 
 impl Lock {
-    /// The lock of an account that a backup brings back after it lost its access.
+    /// Returns the lock for a restored account whose access was revoked after the backup was taken.
     #[must_use]
     pub fn after_restore() -> Self {
         Self {
@@ -50,7 +50,8 @@ impl Leavers {
         rows.iter().map(Leaver::read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Locks those of them that the backup would let in. Those who are gone lose their role again.
+    /// Locks any of these accounts that the restored data would allow to log in. Deleted and dropped accounts also lose
+    /// their role again.
     pub(crate) async fn lock(self, db: &Db) -> Result<(), StorageError> {
         const FIND: &str = "SELECT a.id FROM accounts a JOIN hosts h ON h.id = a.host_id \
              WHERE h.domain = ? AND a.localpart = ? AND a.left_source_at IS NULL AND a.created_at <= ?";

@@ -4,7 +4,7 @@ use super::{GrantKind, GrantOutcome, RevocationEvent};
 use crate::db::{Sql, Transaction, Value, args};
 use crate::{AccountId, Accounts, Changed, Device, HostId, PushDevice, StorageError};
 
-/// The accounts that an event happens to.
+/// The accounts that an event applies to.
 #[derive(Clone, Copy)]
 pub(crate) enum Holders<'a> {
     Account(AccountId),
@@ -19,16 +19,17 @@ pub(crate) enum Extent<'a> {
     All,
     /// Spares this device's push registrations.
     ExceptPushOf(PushDevice<'a>),
-    /// Spares the recovery address, which received the link that sets the new password.
+    /// Spares the recovery email address, which received the password reset link.
     ExceptRecoveryAddress,
     /// Spares the role itself.
     ExceptRole,
-    /// Spares what an administrator of this host could create.
+    /// Spares grants that an administrator of this host could create.
     BeyondHost(HostId),
+    /// Affects only this device.
     Device(&'a Device),
     /// Spares the device passwords of other SSO providers.
     Provider(&'a str),
-    /// The named API token and its direct children.
+    /// Affects only the named API token and its direct children.
     Token(&'a str),
 }
 
@@ -43,7 +44,7 @@ impl Accounts {
     /// Applies [`RevocationEvent::LoggedOutEverywhere`].
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails if a database query fails.
     #[crate::boxed]
     pub async fn log_out_everywhere(&self, account: AccountId) -> Result<(), StorageError> {
         let change = async {
@@ -56,12 +57,13 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Applies an event to all of an account's grants. If it affects logins, run it within `LoginCache::changing`.
+    /// Applies an event to all of an account's grants. Call this within `LoginCache::changing` if the event affects
+    /// logins.
     pub(crate) async fn revoke(&mut self, account: AccountId, event: RevocationEvent) -> Result<(), StorageError> {
         self.revoke_within(Holders::Account(account), event, Extent::All).await
     }
 
-    /// The general form of [`Self::revoke`].
+    /// Like [`Self::revoke`], but for any set of holders and limited to `extent`.
     pub(crate) async fn revoke_within(
         &mut self,
         holders: Holders<'_>,
@@ -84,14 +86,14 @@ impl Transaction {
                     self.update_grants(&rows, "suspended = 1", args![]).await?;
                 }
                 GrantOutcome::Disable => self.update_grants(&rows, "is_disabled = 1", args![]).await?,
-                // Every lookup of a suspended grant reads the state that suspends it.
+                // Suspension needs no write, because every lookup checks the state that causes it.
                 GrantOutcome::Suspend | GrantOutcome::Keep => {}
             }
         }
         Ok(())
     }
 
-    /// Deletes stored grants that their holder replaces or gives up. The caller has locked the account.
+    /// Deletes stored grants that their holder is replacing or giving up. The caller must hold the account's row lock.
     pub(crate) async fn discard_grants(&mut self, account: AccountId, kinds: &[GrantKind]) -> Result<(), StorageError> {
         for &kind in kinds {
             if let Some(rows) = Rows::of(kind, Holders::Account(account)) {
@@ -114,7 +116,8 @@ impl Transaction {
             (Holders::Account(account), _, Extent::Device(device)) => {
                 self.record_revocation(account, Some(device)).await?;
             }
-            // The credentials stay valid for after the unlock. The record is for nodes that never see the lock itself.
+            // Keep the credentials valid for use after an unlock. The revocation record covers nodes that never observe
+            // the lock itself.
             (Holders::Account(account), RevocationEvent::Locked, _) => self.record_revocation(account, None).await?,
             (_, RevocationEvent::HostDisabled, _) => {}
             _ => {
@@ -131,7 +134,7 @@ impl Transaction {
                 self.journal(Changed::Profile(account)).await
             }
             Holders::Backend(..) => self.journal(Changed::Everything).await,
-            // Nodes poll the list of hosts, and close the sessions of those that they no longer serve.
+            // Nodes poll the host list and close the sessions of any host that they no longer serve.
             Holders::Host(_) => Ok(()),
         }
     }
@@ -152,7 +155,8 @@ impl Transaction {
                 .await?
             {
                 const PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client = ?";
-                // A web chat password expires with the portal login that it derives from, which could renew it.
+                // Also end the portal login that a web client password derives from, since it could issue a new one.
+                // The two are matched by their shared expiry time.
                 const BROWSER: &str = "DELETE FROM user_sessions WHERE account_id = ? AND expires_at = ?";
                 let account = device.account(0)?;
                 let client = device.text(1)?;
@@ -213,7 +217,7 @@ impl<'a> Holders<'a> {
         }
     }
 
-    /// The rows of `table` whose `column` refers to one of these accounts.
+    /// Selects the rows in `table` whose `column` references one of these accounts.
     fn rows(self, table: &'static str, column: &str) -> Rows<'a> {
         let accounts = self.accounts();
         let condition = match self {
@@ -231,7 +235,8 @@ impl<'a> Holders<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Where the holders' grants of this kind are stored; `None` for streams, which live in the nodes' memory.
+    /// Selects the rows that store the holders' grants of this kind. Returns `None` for streams, which exist only in
+    /// memory.
     pub(super) fn of(kind: GrantKind, holders: Holders<'a>) -> Option<Self> {
         let held = |table| holders.rows(table, "account_id");
         let created = |table| holders.rows(table, "parent_account");
@@ -279,7 +284,7 @@ impl<'a> Rows<'a> {
                 "room_id NOT IN (SELECT id FROM rooms WHERE host_id = ?)",
                 args![host.get()],
             ),
-            // Clients without an ID differ only in their resources.
+            // Clients without an ID can only be distinguished by resource.
             (Extent::Device(device), PushRegistration) => self.and(
                 "resource = ? OR (client = ? AND client <> '')",
                 args![device.resource.as_str(), device.client.as_str()],

@@ -1,4 +1,4 @@
-//! Members of groups.
+//! Group membership.
 
 use i18n::StaticText;
 
@@ -6,21 +6,21 @@ use super::{GroupNumber, Groups};
 use crate::db::{Sql, Transaction, args};
 use crate::{AccountId, HostId, StorageError};
 
-/// A member of a group.
+/// An entry in a group's member list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The localpart of its JID.
+    /// Localpart of the member's JID.
     pub localpart: String,
-    /// `true` if the member is marked as an administrator of the group.
+    /// Whether the member is a group administrator.
     pub is_admin: bool,
 }
 
-/// Membership of an account in a group.
+/// An entry in an account's group list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
     /// The group's name.
     pub group: String,
-    /// `true` if the account is marked as an administrator of the group.
+    /// Whether the account is a group administrator.
     pub is_admin: bool,
 }
 
@@ -50,7 +50,7 @@ impl Groups {
             .collect()
     }
 
-    /// Reads the names of a host's groups, sorted. It does not count their members.
+    /// Lists a host's group names in sorted order, without the cost of counting members.
     #[crate::boxed]
     pub async fn names(&self, host: HostId) -> Result<Vec<String>, StorageError> {
         const NAMES: &str = "SELECT name FROM roster_groups WHERE host_id = ? ORDER BY name";
@@ -58,7 +58,7 @@ impl Groups {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Reads the groups of an account, sorted by name.
+    /// Lists an account's groups, sorted by name.
     #[crate::boxed]
     pub async fn of_account(&self, account: AccountId) -> Result<Vec<Membership>, StorageError> {
         const OF: &str = "SELECT g.name, m.is_admin FROM roster_group_members m JOIN roster_groups g ON g.id = m.group_id \
@@ -74,8 +74,7 @@ impl Groups {
             .collect()
     }
 
-    /// Adds accounts in one transaction. Returns the number of new members. A group can have at most
-    /// [`Groups::MAX_MEMBERS`].
+    /// Adds accounts to a group atomically, and returns how many were not already members.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the group would have more than [`Self::MAX_MEMBERS`] members.
@@ -95,6 +94,7 @@ impl Groups {
         if added == 0 {
             return Ok(0);
         }
+
         let count = tx
             .row(COUNT, args![group.get()])
             .await?
@@ -123,8 +123,8 @@ impl Groups {
         Ok(true)
     }
 
-    /// Marks a member as an administrator of the group, or removes the mark. Returns `false` if the account is not a
-    /// member. Rosters do not show the mark.
+    /// Sets or clears a member's group administrator flag, which does not affect rosters. Returns `false` if the
+    /// account is not a member.
     #[crate::boxed]
     pub async fn set_admin(
         &self,
@@ -146,7 +146,7 @@ impl Groups {
 }
 
 impl Transaction {
-    /// Adds a new account to groups, except those that have [`Groups::MAX_MEMBERS`]. `version` is from
+    /// Adds a new account to `groups`, skipping any that have reached [`Groups::MAX_MEMBERS`]. `version` must come from
     /// [`Transaction::next_groups_version`].
     pub(crate) async fn join_groups(
         &mut self,
@@ -170,8 +170,8 @@ impl Transaction {
 
 const SET_VERSION: &str = "UPDATE roster_groups SET version = ? WHERE id = ?";
 
-/// Finds any group of an account.
+/// Selects a row if the account belongs to any group.
 pub(crate) const IS_MEMBER: &str = "SELECT group_id FROM roster_group_members WHERE account_id = ? LIMIT 1";
-/// Marks all groups of an account as changed, before the account is deleted.
+/// Marks all of an account's groups as changed. Must run before the account is deleted.
 pub(crate) const MARK_GROUPS_CHANGED: &str = "UPDATE roster_groups SET version = ? WHERE id IN \
                                  (SELECT group_id FROM roster_group_members WHERE account_id = ?)";

@@ -1,10 +1,6 @@
-//! Groups of accounts. Rosters can show their members as shared contacts.
+//! Account groups, whose members can appear in rosters as shared contacts.
 //!
-//! | topic | module |
-//! |---|---|
-//! | groups | here |
-//! | members of groups | `members` |
-//! | snapshot of all groups that affect rosters | `shared` |
+//! `members` manages membership, and `shared` provides a snapshot of all groups that affect rosters.
 
 mod members;
 mod shared;
@@ -21,71 +17,71 @@ pub use shared::{SharedGroup, SharedGroups};
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Clock, HostId, StorageError};
 
-/// The id of a group. Ids are never reused.
+/// Primary key of a group. IDs are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupNumber(i64);
 
 impl GroupNumber {
-    /// Creates an id from its number.
+    /// Wraps a raw database ID.
     #[must_use]
     pub const fn new(number: i64) -> Self {
         Self(number)
     }
 
-    /// The number.
+    /// Returns the raw database ID.
     #[must_use]
     pub const fn get(self) -> i64 {
         self.0
     }
 }
 
-/// Rosters that show the members of a group.
+/// Determines whose rosters show a group's members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ShownTo {
-    /// No rosters.
+    /// The group appears in no rosters.
     #[default]
     Nobody,
-    /// Rosters of the group's members.
+    /// The group's own members.
     Members,
-    /// Rosters of all accounts on the host.
+    /// All accounts on the host.
     Host,
-    /// Rosters of the group's members, and of the members of the groups in [`GroupConfig::viewers`].
+    /// The group's own members, plus members of the [`GroupConfig::viewers`] groups.
     Groups,
-    /// Rosters of the members of the groups in [`GroupConfig::viewers`] only.
+    /// Only members of the [`GroupConfig::viewers`] groups.
     OtherGroups,
 }
 
-/// Settings of a group.
+/// A group's editable settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupConfig {
-    /// Name of the group in rosters.
+    /// Group name shown in rosters.
     pub display_name: String,
     /// Description for administrators.
     pub description: String,
-    /// Rosters that show the members.
+    /// Roster visibility.
     pub shown_to: ShownTo,
-    /// Names of other groups whose members see this one, sorted. See [`ShownTo::has_viewers`].
+    /// Sorted names of the other groups whose members see this one. See [`ShownTo::has_viewers`].
     pub viewers: Vec<String>,
 }
 
-/// A group.
+/// A stored group, without its member list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
-    /// The id.
+    /// Primary key, never reused.
     pub number: GroupNumber,
-    /// The name, unique on its host.
+    /// Name, unique within the host.
     pub name: String,
-    /// The settings.
+    /// Display name, description and visibility.
     pub config: GroupConfig,
     /// Number of members.
     pub members: u64,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Name of the source of accounts from which the group comes.
+    /// Name of the authentication backend that the group is synced from, if any.
     pub source: Option<String>,
 }
 
-/// The groups of all hosts.
+/// Storage handle for groups.
 #[derive(Clone)]
 pub struct Groups {
     db: Db,
@@ -97,7 +93,7 @@ impl Groups {
     pub const MAX_PER_HOST: usize = 1_000;
     /// Maximum number of members per group.
     pub const MAX_MEMBERS: usize = 10_000;
-    /// Maximum length of a group's name, and of its name in rosters.
+    /// Maximum length of a group's name or display name.
     pub const MAX_NAME_BYTES: usize = MAX_PART_BYTES;
     /// Maximum length of a description.
     pub const MAX_DESCRIPTION_BYTES: usize = 4_096;
@@ -138,16 +134,16 @@ impl Groups {
         Ok(Some(group))
     }
 
-    /// Creates a group. Returns `false` if the host has a group with this name.
+    /// Creates a group. Returns `false` if the name is already taken on this host.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the name is too long, or the host has [`Self::MAX_PER_HOST`] groups.
+    /// [`StorageError::TooLarge`] if the name is too long or the host already has [`Self::MAX_PER_HOST`] groups.
     #[crate::boxed]
     pub async fn create(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
         self.create_from(None, host, name, config).await
     }
 
-    /// [`Self::create`], for a group that may come from a source of accounts.
+    /// Like [`Self::create`], but optionally links the group to an authentication backend.
     #[crate::boxed]
     pub async fn create_from(
         &self,
@@ -161,6 +157,7 @@ impl Groups {
         const COUNT: &str = "SELECT COUNT(*) FROM roster_groups WHERE host_id = ?";
         let name = key(StaticText("the group's name, in bytes,"), name, Self::MAX_NAME_BYTES)?;
         config.check()?;
+
         let (mut tx, version) = self.begin().await?;
         if tx.row(NUMBER, args![host.get(), name]).await?.is_some() {
             return Ok(false);
@@ -171,10 +168,11 @@ impl Groups {
             .map_or(Ok(0), |row| row.int(0))?;
         if usize::try_from(count).unwrap_or(usize::MAX) >= Self::MAX_PER_HOST {
             return Err(StorageError::TooLarge {
-                what: StaticText("the number of the host's groups"),
+                what: StaticText("the number of groups on the host"),
                 limit: Self::MAX_PER_HOST,
             });
         }
+
         let values = args![
             host.get(),
             name,
@@ -186,7 +184,7 @@ impl Groups {
         ];
         tx.execute(ADD, values).await?;
         let row = tx.row(NUMBER, args![host.get(), name]).await?;
-        let row = row.ok_or_else(|| StorageError::corrupt("a group is missing right after its creation"))?;
+        let row = row.ok_or_else(|| StorageError::corrupt("newly created group not found"))?;
         put_viewers(&mut tx, host, row.int(0)?, config).await?;
         if let Some(source) = source {
             tx.execute(SET_SOURCE, args![source, row.int(0)?]).await?;
@@ -195,7 +193,7 @@ impl Groups {
         Ok(true)
     }
 
-    /// Changes the settings of a group. Returns `false` if it does not exist.
+    /// Updates a group's settings. Returns `false` if the group does not exist.
     #[crate::boxed]
     pub async fn change(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
         const CHANGE: &str = "UPDATE roster_groups SET display_name = ?, description = ?, shown_to = ?, version = ? \
@@ -214,7 +212,7 @@ impl Groups {
         Ok(true)
     }
 
-    /// Notes that a group comes from this source of accounts.
+    /// Links a group to the named authentication backend.
     #[crate::boxed]
     pub async fn set_source(&self, group: GroupNumber, source: &str) -> Result<(), StorageError> {
         self.db
@@ -223,10 +221,10 @@ impl Groups {
             .map(|_| ())
     }
 
-    /// Deletes a group. Returns `false` if it does not exist. The accounts of its members stay.
+    /// Deletes a group, but not its members' accounts. Returns `false` if the group does not exist.
     #[crate::boxed]
     pub async fn delete(&self, host: HostId, name: &str) -> Result<bool, StorageError> {
-        // Groups that were shown to this one change as well.
+        // Groups that list this one as a viewer change as well.
         const MARK_SHOWN_GROUPS: &str = "UPDATE roster_groups SET version = ? WHERE id IN \
                             (SELECT group_id FROM roster_group_viewers WHERE viewer_id = ?)";
         let (mut tx, version) = self.begin().await?;
@@ -241,7 +239,7 @@ impl Groups {
         Ok(true)
     }
 
-    /// Starts a change and returns its version. Changes run one after another, on all nodes.
+    /// Begins a transaction and returns the version for its changes. Group changes are serialized across all nodes.
     async fn begin(&self) -> Result<(Transaction, i64), StorageError> {
         let mut tx = self.db.begin().await?;
         let version = tx.next_groups_version().await?;
@@ -270,19 +268,20 @@ macro_rules! select {
 use select;
 
 impl Transaction {
-    /// Locks the groups for this transaction, and returns the version for its changes.
+    /// Bumps and returns the groups version. The counter's row lock blocks other group changes until the transaction
+    /// ends.
     pub(crate) async fn next_groups_version(&mut self) -> Result<i64, StorageError> {
         self.execute("UPDATE counters SET value = value + 1 WHERE name = 'groups'", args![])
             .await?;
         let row = self
             .row("SELECT value FROM counters WHERE name = 'groups'", args![])
             .await?;
-        row.ok_or_else(|| StorageError::corrupt("the counter of groups is missing"))?
+        row.ok_or_else(|| StorageError::corrupt("the groups counter is missing"))?
             .int(0)
     }
 }
 
-/// Replaces the groups whose members see this group. Ignores names of groups that do not exist.
+/// Replaces a group's viewer groups, ignoring unknown names.
 async fn put_viewers(
     tx: &mut Transaction,
     host: HostId,
@@ -309,7 +308,7 @@ async fn put_viewers(
 impl GroupConfig {
     fn check(&self) -> Result<(), StorageError> {
         let name = (
-            StaticText("the name in rosters, in bytes,"),
+            StaticText("the display name, in bytes,"),
             &self.display_name,
             Groups::MAX_NAME_BYTES,
         );
@@ -323,7 +322,7 @@ impl GroupConfig {
         }
         if self.viewers.len() > Groups::MAX_PER_HOST {
             return Err(StorageError::TooLarge {
-                what: StaticText("the number of chosen groups"),
+                what: StaticText("the number of selected groups"),
                 limit: Groups::MAX_PER_HOST,
             });
         }
@@ -332,7 +331,7 @@ impl GroupConfig {
 }
 
 impl ShownTo {
-    /// Whether [`GroupConfig::viewers`] counts.
+    /// Returns whether [`GroupConfig::viewers`] applies.
     #[must_use]
     pub fn has_viewers(self) -> bool {
         matches!(self, Self::Groups | Self::OtherGroups)
@@ -355,7 +354,7 @@ impl ShownTo {
             "host" => Ok(Self::Host),
             "groups" => Ok(Self::Groups),
             "other-groups" => Ok(Self::OtherGroups),
-            _ => Err(StorageError::corrupt("a group has an unknown visibility")),
+            _ => Err(StorageError::corrupt("unknown group visibility")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Snapshot of all groups that affect rosters. Rosters need no further queries.
+//! A snapshot of all groups that affect rosters, so that shared contacts can be resolved without further queries.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,35 +9,35 @@ use crate::db::{Sql, args};
 /// All groups that affect rosters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedGroups {
-    /// Version of the groups at the time of reading.
+    /// The groups version at which the snapshot was taken.
     pub version: i64,
-    /// Groups that are shown in rosters, and groups whose members see them. Sorted by id.
+    /// Groups that appear in rosters, plus their viewer groups, sorted by ID.
     pub groups: Vec<SharedGroup>,
-    /// Names that these members have from a source of accounts, by bare JID.
+    /// Members' display names from their authentication backend, keyed by bare JID.
     pub names: HashMap<String, String>,
 }
 
 /// A group that affects rosters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedGroup {
-    /// The id.
+    /// The group's primary key.
     pub number: GroupNumber,
-    /// Version of the group's last change.
+    /// The groups version at which this group last changed.
     pub version: i64,
-    /// Domain of its host.
+    /// Domain of the group's host.
     pub domain: String,
-    /// Name of the group in rosters.
+    /// Group name shown in rosters.
     pub display_name: String,
-    /// Rosters that show the members.
+    /// Roster visibility.
     pub shown_to: ShownTo,
     /// Other groups whose members see this one: see [`ShownTo::has_viewers`].
     pub viewers: Vec<GroupNumber>,
-    /// Localparts of the members. Empty if the caller knows this version of the group.
+    /// Members' localparts. Left empty if the caller already has this version of the group.
     pub members: Vec<String>,
 }
 
 impl Groups {
-    /// Reads a counter that grows with every change on any node.
+    /// Returns the groups version, which increases whenever any node changes a group.
     #[crate::boxed]
     pub async fn version(&self) -> Result<i64, StorageError> {
         let row = self
@@ -47,11 +47,11 @@ impl Groups {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Reads a consistent snapshot of all groups that affect rosters. Changes wait until it is complete. Otherwise half
-    /// of a change could be read with the version of the whole change.
+    /// Reads a consistent snapshot of all groups that affect rosters. Writers are blocked during the read, so that a
+    /// partially observed change is never labeled with the complete change's version.
     ///
-    /// `known` has the numbers and versions of groups whose members the caller has already. With a large directory,
-    /// reading them all would hold up other writers for each change.
+    /// `known` lists the IDs and versions of groups whose members the caller already has. These are not reloaded,
+    /// because with a large directory that would stall other writers after every change.
     #[crate::boxed]
     pub async fn shared(&self, known: &HashSet<(GroupNumber, i64)>) -> Result<SharedGroups, StorageError> {
         const HOLD: Sql = Sql::holding("SELECT value FROM counters WHERE name = 'groups'");
@@ -65,6 +65,7 @@ impl Groups {
         let mut tx = self.db.begin().await?;
         let counter = tx.row(HOLD, args![]).await?;
         let version = counter.map_or(Ok(0), |row| row.int(0))?;
+
         let mut groups = Vec::new();
         let mut positions = HashMap::new();
         for row in tx.rows(GROUPS, args![]).await? {
@@ -84,6 +85,7 @@ impl Groups {
                 groups[*position].viewers.push(GroupNumber(row.int(1)?));
             }
         }
+
         positions.retain(|_, position| !known.contains(&(groups[*position].number, groups[*position].version)));
         let oldest = positions.values().map(|position| groups[*position].version).min();
         let mut names = HashMap::new();

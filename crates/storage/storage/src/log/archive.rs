@@ -1,6 +1,7 @@
-//! Queries of an archive (XEP-0313): the archived messages of one owner.
+//! Archive queries (XEP-0313) over one owner's messages.
 //!
-//! Each query reads one range of an index: by owner, or by owner and other party. Nothing counts a whole archive.
+//! Every query is a single index range scan, keyed by owner or by owner and other party. No query counts an entire
+//! archive.
 
 use jiff::Timestamp;
 
@@ -9,40 +10,40 @@ use super::{Log, LogOwner, LogPage, StoredMessage};
 use crate::db::{Row, Sql, Value, args};
 use crate::{DatabaseKind, LogId, StorageError};
 
-/// Messages to find in an archive.
+/// Filter for an archive query.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchiveFilter {
-    /// Only messages after this one.
+    /// Exclusive lower bound.
     pub after: Option<LogId>,
-    /// Only messages before this one.
+    /// Exclusive upper bound.
     pub before: Option<LogId>,
-    /// Other party of the messages (a bare JID); `None`: any.
+    /// The other party's bare JID, or `None` to match any.
     pub peer: Option<String>,
-    /// Resource of the other party; `None`: any. Needs [`ArchiveFilter::peer`].
+    /// The other party's resource, or `None` to match any. Ignored without [`ArchiveFilter::peer`].
     pub peer_resource: Option<String>,
 }
 
-/// Notable messages of an archive that is not empty.
+/// Boundary message IDs of a non-empty archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ArchiveEnds {
-    /// The oldest.
+    /// The oldest message.
     pub first: LogId,
-    /// The newest.
+    /// The newest message.
     pub last: LogId,
-    /// The newest that a client has acknowledged, or that the owner has sent.
+    /// The newest message that a client has acked or that the owner sent.
     pub last_delivered: Option<LogId>,
 }
 
-/// End of the matching messages at which a page is.
+/// The end of the result set from which a page is taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageEnd {
-    /// The page has the oldest messages.
+    /// The oldest matching messages.
     Oldest,
-    /// The page has the newest messages.
+    /// The newest matching messages.
     Newest,
 }
 
-/// The messages that match a filter. `$hint` names an index.
+/// Builds the `FROM` and `WHERE` clauses for a filter. `$hint` is an index hint.
 macro_rules! matching {
     ($hint:literal, $peer:literal) => {
         concat!(
@@ -69,7 +70,8 @@ macro_rules! page {
     };
 }
 
-/// Columns for the three IDs of [`ArchiveEnds`]. `$hint` names an index. Parameters: [`Log::ends_values`].
+/// Builds the three columns for [`ArchiveEnds`]. `$hint` is an index hint, and [`Log::ends_values`] supplies the
+/// parameters.
 macro_rules! end_columns {
     ($hint:literal) => {
         concat!(
@@ -92,31 +94,33 @@ macro_rules! end_columns {
 }
 pub(crate) use end_columns;
 
-/// `? + 0`: SQLite would plan the statement again for each limit. MySQL needs `$hint`: otherwise it may read the
-/// messages of all owners for a short page.
+/// Builds a page query for each dialect.
+///
+/// `LIMIT ? + 0` stops SQLite from replanning the statement for every limit. Without `$hint`, MySQL may scan every
+/// owner's messages to fill a short page.
 macro_rules! page_sql {
     ($hint:literal, $peer:literal, $order:literal) => {
-        Sql::differing(concat!(page!("", $peer, $order), " + 0"), page!($hint, $peer, $order))
+        Sql::with_mysql(concat!(page!("", $peer, $order), " + 0"), page!($hint, $peer, $order))
     };
 }
 
-/// Queries for the oldest messages that match, and for the newest ones.
+/// Builds the `[oldest, newest]` pair of page queries.
 macro_rules! both_ends {
     ($hint:literal, $peer:literal) => {
         [page_sql!($hint, $peer, ""), page_sql!($hint, $peer, " DESC")]
     };
 }
 
-/// All messages of an archive.
+/// Page queries over a whole archive.
 const ALL: [Sql; 2] = both_ends!(" FORCE INDEX (message_log_archive)", "");
-/// The messages with one other party.
+/// Page queries over a single conversation.
 const WITH_PEER: [Sql; 2] = both_ends!(
     " FORCE INDEX (message_log_by_peer)",
     " AND peer = ? AND (? = '' OR peer_resource = ?)"
 );
 
 impl ArchiveFilter {
-    /// Parameters of the conditions in `matching!`, and whether they name another party.
+    /// Returns the bind parameters for `matching!`, and whether they include the other party.
     fn values(&self, owner: LogOwner, now: Timestamp) -> (Vec<Value<'_>>, bool) {
         let (kind, number) = owner.columns();
         let mut values = vec![Value::from(kind), Value::from(number)];
@@ -133,11 +137,12 @@ impl ArchiveFilter {
 }
 
 impl Log {
-    /// Messages of an owner's archive that match, oldest first: at most `limit`, from this end. Includes everything
-    /// that was queued on this node before. For requests of clients, use [`Log::archived_page`].
+    /// Reads up to `limit` matching messages from the given `end` of an archive, and returns them oldest first.
+    ///
+    /// The result reflects everything previously queued on this node. Use [`Log::archived_page`] for client requests.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn archived(
         &self,
@@ -151,10 +156,10 @@ impl Log {
         Ok(page.rows)
     }
 
-    /// Like [`Log::archived`], but ends after [`LOG_PAGE_BYTES`](super::LOG_PAGE_BYTES).
+    /// Like [`Log::archived`], but stops after [`LOG_PAGE_BYTES`](super::LOG_PAGE_BYTES).
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn archived_page(
         &self,
@@ -185,13 +190,13 @@ impl Log {
         self.read_page(owner, rows, end, size).await
     }
 
-    /// IDs of the oldest and the newest message of an owner's archive; `None` if it is empty.
+    /// Returns an archive's oldest and newest message IDs, or `None` if it is empty.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn archive_ends(&self, owner: LogOwner) -> Result<Option<ArchiveEnds>, StorageError> {
-        // Otherwise MySQL may merge two indexes, or read the whole table backwards.
+        // Without the hint, MySQL may merge two indexes or scan the whole table backward.
         const ENDS: Sql = Sql::differing(
             concat!("SELECT ", end_columns!("")),
             concat!("SELECT ", end_columns!(" FORCE INDEX (message_log_archive)")),
@@ -230,7 +235,7 @@ impl Log {
         [kind, number, now, kind, number, now, kind, number].map(Value::from)
     }
 
-    /// Reads the `end_columns!` that begin at column `first`.
+    /// Decodes the `end_columns!` starting at column `first`.
     pub(crate) fn read_ends(&self, row: &Row, first: usize) -> Result<Option<ArchiveEnds>, StorageError> {
         let id = |column: usize| row.maybe_int(first + column).map(|id| id.map(LogId::from_raw));
         let last_delivered = id(2)?;
@@ -242,10 +247,10 @@ impl Log {
         }))
     }
 
-    /// Number of an owner's archived messages that match, but at most `max`.
+    /// Counts an owner's matching archived messages, stopping at `max`.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn count_archived(&self, owner: LogOwner, filter: &ArchiveFilter, max: u32) -> Result<u32, StorageError> {
         const COUNT: &str = concat!(
@@ -269,10 +274,10 @@ impl Log {
         Ok(u32::try_from(count).unwrap_or(max))
     }
 
-    /// Replaces the stanza of an archived message, which was retracted. Returns `false` if there is no such message.
+    /// Replaces the archived stanza of a retracted message. Returns `false` if the message does not exist.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn replace_archived(&self, owner: LogOwner, id: LogId, stanza: &[u8]) -> Result<bool, StorageError> {
         const REPLACE: &str = "UPDATE message_log SET stanza = ? WHERE id = ? AND owner_kind = ? AND owner_id = ? \
@@ -280,7 +285,7 @@ impl Log {
         self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let mut tx = self.db.begin().await?;
-        // This locks the full-text index. All others lock it first, too, so there are no deadlocks.
+        // This locks the full-text index. Every writer takes that lock first, which prevents deadlocks.
         tx.forget_words(id).await?;
         let replaced = tx.execute(REPLACE, args![stanza, id, kind, number]).await?;
         if replaced > 0 {
@@ -298,7 +303,7 @@ mod tests {
     use crate::db::Db;
     use crate::{Options, migrate};
 
-    /// The other databases are checked by the tests of `testkit`.
+    /// Covers SQLite only. The `testkit` tests check the other databases.
     #[tokio::test]
     async fn a_page_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();

@@ -1,4 +1,5 @@
-//! SQL of a commit for PostgreSQL. Arrays as parameters put any number of rows into one statement, in one round trip.
+//! PostgreSQL statements for the log writer. Array parameters let one statement, and so one round trip, carry any
+//! number of rows.
 
 use jiff::Timestamp;
 use sqlx::{PgConnection, Postgres};
@@ -15,11 +16,11 @@ macro_rules! insert {
     };
 }
 
-/// Marks the archived ones of the acknowledged rows as delivered. The statement behind it can use `gone`, which has the
-/// keys of all acknowledged rows.
+/// Marks acked rows as delivered if they are archived. The statement that follows can use the CTE `gone`, which holds
+/// the keys of all acked rows.
 ///
-/// Rows must be found by their IDs. PostgreSQL usually expects no undelivered rows. In a join, it would read all of them
-/// and compare each with every key. `IS TRUE` keeps it from making a join, so it uses the primary key.
+/// Rows must be looked up by ID. The planner usually estimates that no rows are undelivered, so a join would scan all
+/// of them and compare each with every key. `IS TRUE` prevents the join and forces a primary key lookup.
 macro_rules! mark {
     ($ids:literal, $kinds:literal, $owners:literal) => {
         concat!(
@@ -37,7 +38,7 @@ macro_rules! mark {
     };
 }
 
-/// Deletes the acknowledged rows that are not archived. It finds them like [`mark`].
+/// Deletes acked rows that are not archived, using the same lookup as [`mark`].
 macro_rules! delete {
     ($ids:literal) => {
         concat!(
@@ -50,8 +51,8 @@ macro_rules! delete {
 
 const INSERT: &str = insert!();
 const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!("$1"));
-/// Acknowledges and inserts. No row is in both parts, because a row that was acknowledged before it was written is
-/// handled by `Batch::take_unneeded`.
+/// Combines acks and inserts. The two sets are disjoint, because `Batch::take_unneeded` handles rows that are acked
+/// before being written.
 const BOTH: &str = concat!(
     mark!("$11", "$12", "$13"),
     ", deleted AS (",

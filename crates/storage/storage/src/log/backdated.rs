@@ -1,4 +1,4 @@
-//! Messages of earlier times, which an import adds between those that are there. They do not pass the writer's queue.
+//! Inserts imported historical messages among the existing ones, bypassing the writer's queue.
 
 use std::collections::{HashMap, hash_map::Entry};
 
@@ -10,18 +10,19 @@ use super::{Log, StoredMessage};
 use crate::db::{AT_ONCE, Value, args, many, padded};
 use crate::{LogId, StorageError};
 
-/// The difference of two IDs that are one microsecond apart.
+/// Raw difference between two IDs that are one microsecond apart.
 const MICROSECOND: i64 = LogId::first_at_tick(1).raw() - LogId::first_at_tick(0).raw();
 
-/// Owner (as its columns) and stanza of the rows that have certain IDs.
+/// Maps each ID that is in use to its row's owner columns and stanza.
 type Taken = HashMap<LogId, ((i64, i64), Bytes)>;
 
 impl Log {
-    /// Adds rows in one transaction. A row whose ID belongs to another message moves by a microsecond, so rows keep their order. Returns for each
-    /// row whether it is new: an earlier call may have added it.
+    /// Inserts rows in one transaction, and returns for each whether it is new rather than left by an earlier call.
+    ///
+    /// A row whose ID collides with a different message is moved forward by a microsecond, which preserves the order.
     ///
     /// # Errors
-    /// If the database fails. Nothing is added then.
+    /// Fails if a database query fails, in which case no rows are added.
     #[crate::boxed]
     pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
         let (mut is_new, mut new) = (vec![false; rows.len()], Vec::with_capacity(rows.len()));
@@ -46,6 +47,7 @@ impl Log {
                 }
             }
         }
+
         new.sort_unstable_by_key(|row| row.id);
         Statements::new(self.db.clone())
             .write(&new, &[], &Notes::default())
@@ -57,7 +59,7 @@ impl Log {
         Ok(is_new)
     }
 
-    /// Adds the rows of the database that have these IDs to `taken`.
+    /// Loads any existing rows with these IDs into `taken`.
     async fn read_taken(&self, mut ids: Vec<LogId>, taken: &mut Taken) -> Result<(), StorageError> {
         const NEXT: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
         const SOME: &str = concat!(
@@ -67,7 +69,8 @@ impl Log {
         );
         ids.sort_unstable();
         let mut rest = &ids[..];
-        // Most imports fill times without messages. One query then skips all their IDs.
+        // Imports mostly cover periods with no existing messages, so seeking to the next stored ID usually skips them
+        // all in one query.
         while let Some(first) = rest.first()
             && let Some(next) = self.db.row(NEXT, args![*first]).await?
         {

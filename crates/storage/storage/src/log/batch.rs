@@ -1,4 +1,4 @@
-//! Content of one commit of the log.
+//! Batches of pending writes to the message log, and how they are split into commits.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
-/// Callback for the result of writing one row.
+/// Callback invoked with the result of writing a row.
 pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
-/// New rows, each with its callback.
+/// Rows to insert, each with its completion callback.
 #[derive(Default)]
 pub(super) struct Appends {
     rows: Vec<StoredMessage>,
-    /// With each, the number of the batch's events that must not be committed after its row.
+    /// One entry per row: its callback, and how many of the batch's events must be committed no later than the row.
     callbacks: Vec<(Callback, usize)>,
 }
 
@@ -29,7 +29,7 @@ impl Appends {
         &self.rows
     }
 
-    /// Number of the batch's events up to those of the last row.
+    /// Returns how many of the batch's events must be committed no later than the last row.
     pub(super) fn events_end(&self) -> usize {
         self.callbacks.last().map_or(0, |(_, end)| *end)
     }
@@ -38,7 +38,7 @@ impl Appends {
         self.rows.is_empty()
     }
 
-    /// Size of the rows, as counted by the bound of the queue.
+    /// Returns the size that the rows count against the queue's byte limit.
     pub(super) fn bytes(&self) -> usize {
         self.rows.iter().map(StoredMessage::bytes).sum()
     }
@@ -49,7 +49,7 @@ impl Appends {
         std::mem::replace(self, Self { rows, callbacks })
     }
 
-    /// Removes and returns the rows that match.
+    /// Removes and returns the rows that match the predicate.
     fn extract(&mut self, is_wanted: impl Fn(&StoredMessage) -> bool) -> Self {
         let (mut wanted, mut others) = (Self::default(), Self::default());
         for (row, callback) in self.rows.drain(..).zip(self.callbacks.drain(..)) {
@@ -59,7 +59,7 @@ impl Appends {
         wanted
     }
 
-    /// Calls all callbacks with this result.
+    /// Invokes every callback with `result`.
     pub(super) fn report(self, result: &Result<(), StorageError>) {
         for (callback, _) in self.callbacks {
             callback(result.clone());
@@ -67,7 +67,7 @@ impl Appends {
     }
 }
 
-/// Events, and the callbacks that wait for them.
+/// Events to write, and the callbacks waiting for their commit.
 #[derive(Default)]
 pub(super) struct Published {
     pub(super) events: Vec<NewEvent>,
@@ -79,27 +79,28 @@ impl Published {
         self.events.is_empty()
     }
 
-    /// Lets rows that need not be written wait for the events, which may be theirs.
+    /// Defers the callbacks of skipped rows until the events are committed, since some events may belong to those rows.
     pub(super) fn add_waiting(&mut self, rows: Appends) {
         self.callbacks
             .extend(rows.callbacks.into_iter().map(|(callback, _)| callback));
     }
 }
 
-/// Size of events, as counted by the bound of the queue.
+/// Returns the size that `events` count against the queue's byte limit.
 pub(super) fn bytes_of(events: &[NewEvent]) -> usize {
     events.iter().map(|event| event.bytes.len()).sum()
 }
 
-/// Times of an account's last login and logout.
+/// An account's most recent login and logout.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(super) struct Seen {
     pub(super) login: Option<Timestamp>,
-    /// Time and status text.
+    /// Logout time and status message.
     pub(super) logout: Option<(Timestamp, String)>,
 }
 
 impl Seen {
+    /// Creates a logout record if `logout` holds a status message, and a login record otherwise.
     pub(super) fn new(at: Timestamp, logout: Option<String>) -> Self {
         match logout {
             Some(status) => Self {
@@ -113,21 +114,23 @@ impl Seen {
         }
     }
 
-    /// Adds a later login or logout.
+    /// Merges in a more recent login or logout.
     pub(super) fn update(&mut self, later: Self) {
         self.login = later.login.or(self.login);
         self.logout = later.logout.or_else(|| self.logout.take());
     }
 }
 
-/// Small changes that are written after the new rows, in the order of the fields. So an acknowledgement comes after its
-/// row, and the rows of a deleted account are deleted last.
+/// Small updates that can be delayed to batch them.
+///
+/// They are applied after the inserts, in field order, so that an ack never precedes its row and a deleted account's
+/// rows are purged last.
 #[derive(Default)]
 pub(super) struct Notes {
     pub(super) acknowledged: Vec<(LogOwner, LogId)>,
-    /// Sorted by account. All servers lock accounts in this order, so there are no deadlocks.
+    /// Sorted so that every node locks accounts in the same order, which prevents deadlocks.
     pub(super) seen: BTreeMap<AccountId, Seen>,
-    /// Deleted accounts whose rows are deleted.
+    /// Deleted accounts whose rows must be purged.
     pub(super) forgotten: Vec<AccountId>,
 }
 
@@ -136,12 +139,12 @@ impl Notes {
         self.acknowledged.is_empty() && self.seen.is_empty() && self.forgotten.is_empty()
     }
 
-    /// Whether some change rows of the log.
+    /// Returns whether any update modifies message rows.
     pub(super) fn are_about_messages(&self) -> bool {
         !self.acknowledged.is_empty() || !self.forgotten.is_empty()
     }
 
-    /// Removes and returns the acknowledgements of these rows.
+    /// Removes and returns the acks for `rows`.
     pub(super) fn take_acknowledgements_of(&mut self, rows: &[StoredMessage]) -> Self {
         if self.acknowledged.is_empty() {
             return Self::default();
@@ -157,17 +160,17 @@ impl Notes {
     }
 }
 
-/// Maximum number of rows in one transaction. More would not be faster, and the first row would wait for the last.
+/// Maximum number of rows per transaction. Larger transactions would add latency without improving throughput.
 pub(super) const ROWS_PER_COMMIT: usize = 2_000;
-/// Maximum size of one transaction in bytes, for the same reason and because of MySQL's `max_allowed_packet`.
+/// Maximum transaction size in bytes, to bound latency and stay within MySQL's `max_allowed_packet`.
 pub(super) const BYTES_PER_COMMIT: usize = 4 * 1024 * 1024;
-/// Maximum number of acknowledgements in one transaction. For each row that another server acknowledges at the same
-/// time, PostgreSQL goes through all of them again.
+/// Maximum number of acks per transaction. PostgreSQL rescans the whole list for every row that another node
+/// acknowledges concurrently.
 const ACKNOWLEDGEMENTS_PER_COMMIT: usize = 1_000;
-/// Number of acknowledgements, or of logins, that are committed without waiting for messages.
+/// Number of pending acks or last-seen updates that triggers a commit even without new messages.
 const NOTES_PER_COMMIT: usize = 500;
 
-/// Rows, events, notes and flush requests since the last commit.
+/// Rows, events, updates and flush requests accumulated since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) appends: Appends,
@@ -181,7 +184,7 @@ impl Batch {
         self.has_only_flushes() && self.flushes.is_empty()
     }
 
-    /// Whether there is nothing to write, and only flushes to report.
+    /// Returns whether there is nothing to write, although flush requests may be pending.
     pub(super) fn has_only_flushes(&self) -> bool {
         !self.has_rows_or_events() && self.notes.is_empty()
     }
@@ -190,12 +193,12 @@ impl Batch {
         !self.appends.is_empty() || !self.published.is_empty()
     }
 
-    /// Whether the batch should be committed soon, because a caller waits for it or it has many notes.
+    /// Returns whether the batch should be committed soon, because a caller is waiting or many updates have built up.
     pub(super) fn is_due(&self) -> bool {
         self.has_rows_or_events() || self.must_write_notes()
     }
 
-    /// Whether the notes should be written with the next commit.
+    /// Returns whether the next commit must include the pending updates.
     pub(super) fn must_write_notes(&self) -> bool {
         !self.flushes.is_empty()
             || !self.notes.forgotten.is_empty()
@@ -203,8 +206,10 @@ impl Batch {
             || self.notes.seen.len() >= NOTES_PER_COMMIT
     }
 
-    /// Removes and returns the rows, acknowledgements and deletions, if there are logins to write too. They need
-    /// separate commits: MySQL locks the account of a message until the commit, so two servers could block each other.
+    /// Splits off the rows, acks and deletions if the batch also contains last-seen updates.
+    ///
+    /// The two need separate commits: MySQL locks a message's account until commit, so two nodes could block each
+    /// other.
     pub(super) fn split_off_messages(&mut self) -> Option<Self> {
         if self.appends.is_empty() || self.notes.seen.is_empty() {
             return None;
@@ -220,7 +225,7 @@ impl Batch {
         Some(std::mem::replace(self, rest))
     }
 
-    /// Removes and returns acknowledgements for a commit of their own, if there are too many for one.
+    /// Splits off one commit's worth of acks if there are too many for a single commit.
     pub(super) fn split_off_acknowledgements(&mut self) -> Option<Self> {
         let all = &mut self.notes.acknowledged;
         let rest = all
@@ -232,8 +237,7 @@ impl Batch {
         Some(part)
     }
 
-    /// Marks rows as delivered that were acknowledged before they were written. Removes and returns the rows that need
-    /// not be written at all.
+    /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing.
     pub(super) fn take_unneeded(&mut self) -> Appends {
         if !self.notes.acknowledged.is_empty() {
             self.mark_delivered();
@@ -279,7 +283,7 @@ mod tests {
                 (Box::new(move |result| sender.send((id, result.is_ok())).unwrap()), 0),
             );
         }
-        // The second of these rows was written earlier, and the third belongs to another account.
+        // The second ack is for a row written earlier, and the third is for another account.
         let acknowledged = keys(&[(7, 2), (7, 9), (8, 1)]);
         batch.notes.acknowledged.extend(&acknowledged);
 

@@ -1,4 +1,4 @@
-//! Deletion of messages that have expired, or whose account was deleted.
+//! Cleanup of expired messages and of messages orphaned by account deletion.
 
 use std::time::Instant;
 
@@ -7,12 +7,13 @@ use super::sweep::STEP_ROWS;
 use crate::db::args;
 use crate::{AccountId, StorageError};
 
-/// Number of accounts that are read in one step.
+/// Number of accounts scanned per batch.
 const STEP: u16 = 500;
 
 impl Log {
-    /// Deletes expired messages and those of deleted accounts. Returns their number. Works in small steps, and may be
-    /// cancelled between them.
+    /// Deletes expired and orphaned messages, and returns how many were deleted.
+    ///
+    /// Runs in small batches and can safely be canceled between them.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         let expired = self.delete_expired_rows().await?;
@@ -39,10 +40,10 @@ impl Log {
         }
     }
 
-    /// Deletes the messages of deleted accounts. Another server may have written them before it knew of the deletion.
+    /// Deletes messages that belong to deleted accounts. A peer may have written them before learning of the deletion.
     ///
-    /// Numbers of accounts are never used again. So only the numbers between existing accounts are searched, and the
-    /// messages of these accounts are not read.
+    /// Account IDs are never reused, so it is enough to search the gaps between existing IDs. This avoids reading the
+    /// messages of live accounts.
     async fn delete_without_account(&self) -> Result<u64, StorageError> {
         const ACCOUNTS: &str = "SELECT id FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
         let (mut last, mut deleted) = (0, 0);
@@ -61,7 +62,8 @@ impl Log {
         }
     }
 
-    /// Deletes the messages of accounts with numbers between these two. An account that was just created keeps them.
+    /// Deletes messages whose account ID lies strictly between `after` and `before`, unless that account was just
+    /// created.
     async fn delete_between(&self, mut after: i64, before: i64) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM message_log WHERE owner_kind = 0 AND owner_id = ? \
                               AND (delivered = 0 OR archived = 1) \
@@ -80,9 +82,9 @@ impl Log {
         Ok(deleted)
     }
 
-    /// First account with messages whose number is between these two.
+    /// Returns the lowest account ID strictly between `after` and `before` that owns messages.
     async fn first_owner(&self, after: i64, before: i64) -> Result<Option<i64>, StorageError> {
-        // Each condition has an index of its own.
+        // Two queries, because each condition is served by a different index.
         const UNDELIVERED: &str = "SELECT MIN(owner_id) FROM message_log WHERE owner_kind = 0 AND owner_id > ? \
                                    AND owner_id < ? AND delivered = 0";
         const ARCHIVED: &str = "SELECT MIN(owner_id) FROM message_log WHERE owner_kind = 0 AND owner_id > ? \

@@ -1,24 +1,18 @@
-//! The message log: offline storage and archive in one table, with a row for each message and owner.
+//! The message log: a single table that serves as both offline queue and archive, with one row per message and owner.
 //!
-//! Sessions queue rows for one writer task. It commits all queued rows together and then reports the result for each.
-//! Under load one commit has hundreds of rows.
+//! Sessions queue rows for a single writer task, which writes them in a group commit and only then reports each row's
+//! result. Under load, one commit holds hundreds of rows.
 //!
-//! *Offline messages* are the rows that are not marked as delivered. An acknowledged row gets that mark if it belongs
-//! to the archive ([`StoredMessage::is_archived`]). Otherwise it is deleted.
+//! *Offline messages* are the rows not yet marked as delivered. When a row is acked, it is marked as delivered if it
+//! belongs to the archive ([`StoredMessage::is_archived`]), and deleted otherwise.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | a row and its owner | `row` |
-//! | the queue between sessions and writer, and the time of the next commit | `queue` |
-//! | the writer task | `writer` |
-//! | the content of one commit | `batch` |
-//! | SQL of a commit | `statements`; SQLite and MySQL: `sized`; PostgreSQL: `arrays` |
-//! | queries for messages that wait | `read` |
-//! | queries of archives | `archive`; by words: `words`; by the IDs of their authors: `names` |
-//! | the part of an archive that strangers have | `strangers` |
-//! | messages of earlier times, for imports | `backdated` |
-//! | pages that are limited in bytes | `page` |
-//! | deletion of expired messages | `expiry`; of archived ones: `retention`, `sweep` |
+//! - Writing: `queue` buffers rows and schedules commits, and `writer` commits each `batch`. The SQL is in
+//!   `statements`, which uses `sized` for SQLite and MySQL and `arrays` for PostgreSQL. Imports use `backdated`
+//!   instead.
+//! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
+//!   `page`. `words` provides full-text search, and `names` finds messages by sender-assigned ID.
+//! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and `strangers`
+//!   covers the part of an archive used by strangers.
 
 mod archive;
 mod arrays;
@@ -65,24 +59,24 @@ pub use words::{SearchedWords, TextOf};
 /// Number and size of an owner's undelivered messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogUsage {
-    /// Messages.
+    /// Number of messages.
     pub rows: u64,
-    /// Bytes of their stanzas.
+    /// Total stanza size in bytes.
     pub bytes: u64,
 }
 
-/// The message log. Clones share it.
+/// Storage handle for the message log. Clones share the same writer.
 #[derive(Clone)]
 pub struct Log {
     db: Db,
     ids: Arc<LogClock>,
     pub(crate) events: Events,
     clock: Arc<ServerClock>,
-    /// Number of times that the limits of archives were applied.
+    /// Number of archive retention runs so far.
     limit_runs: Arc<AtomicU32>,
     /// For each age limit in days, the ID up to which `sweep` has applied it.
     swept: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
-    /// Closes the queue when the last clone is dropped. That ends the writer.
+    /// Closes the queue when the last clone is dropped, which stops the writer.
     handle: Arc<Handle>,
 }
 
@@ -112,40 +106,41 @@ pub(crate) fn start(db: Db, ids: Arc<LogClock>, clock: Arc<ServerClock>, options
 }
 
 impl Log {
-    /// Creates the ID of the next message. It is greater than all IDs that this node has created or read before.
+    /// Allocates a log ID greater than any that this node has allocated or observed.
     #[must_use]
     pub fn next_id(&self) -> LogId {
         self.ids.next_id()
     }
 
-    /// The clock that converts between IDs and times.
+    /// Returns the clock that converts between IDs and timestamps.
     #[must_use]
     pub fn clock(&self) -> &ServerClock {
         &self.clock
     }
 
-    /// Sets the node number in new IDs. Only its low 12 bits are used.
+    /// Sets the node ID to embed in new log IDs. Only the low 12 bits are used.
     pub fn set_node(&self, node: u64) {
         self.ids.set_node(node);
     }
 
-    /// Notes an ID of another node, so that new IDs are greater.
+    /// Observes an ID from a peer, so that subsequently allocated IDs are greater.
     pub fn observe(&self, id: LogId) {
         self.ids.observe(id);
     }
 
-    /// Queues a row for the writer. The returned future completes when the row is committed; it may be dropped.
+    /// Queues a row for the writer. The returned future resolves once the row is committed, and can be dropped without
+    /// canceling the write.
     ///
     /// # Errors
-    /// [`StorageError::Full`] at once if the queue is full.
+    /// Returns [`StorageError::Full`] immediately if the queue is full.
     pub fn append(&self, row: StoredMessage) -> Result<Appended, StorageError> {
         self.append_with(row, Vec::new())
     }
 
-    /// Like [`Log::append`]. The events are written in the commit of the row, or before it.
+    /// Like [`Log::append`], but also writes `events`, which commit no later than the row.
     ///
     /// # Errors
-    /// As [`Log::append`].
+    /// See [`Log::append`].
     pub fn append_with(&self, row: StoredMessage, events: Vec<NewEvent>) -> Result<Appended, StorageError> {
         let (sender, receiver) = oneshot::channel();
         self.append_then(row, events, move |result| {
@@ -155,13 +150,13 @@ impl Log {
         Ok(Appended(receiver))
     }
 
-    /// Queues a row and its events for the writer, which calls `then` with the result of the commit. `then` runs in the writer task,
-    /// so it must return quickly.
+    /// Queues a row and its events, and calls `then` with the commit result. The callback runs on the writer task, so
+    /// it must return quickly.
     ///
     /// While the database is unavailable, the writer retries and `then` is not called.
     ///
     /// # Errors
-    /// [`StorageError::Full`] if the queue is full. `then` is not called after an error.
+    /// Returns [`StorageError::Full`] if the queue is full. `then` is never called if this method fails.
     pub fn append_then(
         &self,
         row: StoredMessage,
@@ -174,10 +169,10 @@ impl Log {
         self.handle.queue.append(row, events, Box::new(then))
     }
 
-    /// Like [`Log::append_then`], for the event of a message that has no row.
+    /// Like [`Log::append_then`], but writes only the event, for a message that is not stored.
     ///
     /// # Errors
-    /// As [`Log::append_then`].
+    /// See [`Log::append_then`].
     pub fn publish_then(
         &self,
         event: NewEvent,
@@ -186,64 +181,68 @@ impl Log {
         self.handle.queue.publish(event, Some(Box::new(then)))
     }
 
-    /// Queues the event of something that cannot be refused, such as a logout. It has room beyond the bound for messages.
-    /// If the database is away for so long that this is full too, the event is lost, and the log says so.
+    /// Queues an event whose cause cannot be rejected, such as a logout.
+    ///
+    /// Such events get extra queue capacity beyond the limit for messages. If a long database outage exhausts that as
+    /// well, the event is dropped and an error is logged.
     pub fn publish(&self, event: Option<NewEvent>) {
         if let Some(Err(error)) = event.map(|event| self.handle.queue.publish(event, None)) {
             base::metrics::EVENTS_DROPPED.increment();
-            tracing::error!(target: "events", %error, "could not store an event; it is lost");
+            tracing::error!(target: "events", %error, "failed to store an event; dropping it");
         }
     }
 
-    /// Records that the owner has received these messages. Archived rows are marked as delivered, the others are
-    /// deleted. A row that is still queued is handled correctly. If an acknowledgement is lost, its message is
-    /// delivered again.
+    /// Records that `owner` has received these messages. Archived rows are marked as delivered, and the rest are
+    /// deleted.
+    ///
+    /// Safe to call for rows that are still queued. If an ack is lost, the message is redelivered.
     pub fn acknowledge(&self, owner: impl Into<LogOwner>, ids: impl IntoIterator<Item = LogId>) {
         self.handle.queue.acknowledge(owner.into(), ids);
     }
 
-    /// Waits until everything queued before is written.
+    /// Waits until everything queued so far has been written.
     ///
     /// # Errors
-    /// [`StorageError::Unavailable`] as soon as the database does not answer. The writer goes on trying.
+    /// Returns [`StorageError::Unavailable`] as soon as the database fails to respond. The writer keeps retrying.
     pub async fn flush(&self) -> Result<(), StorageError> {
         self.handle.queue.flush().await
     }
 
-    /// Like [`Log::flush`], for readers of messages. It does not wait for the times of logins and logouts, so these stay
-    /// in batches.
+    /// Like [`Log::flush`], but does not wait for login and logout times, so that reading messages does not defeat
+    /// their batching.
     ///
     /// # Errors
-    /// As [`Log::flush`].
+    /// See [`Log::flush`].
     pub async fn flush_messages(&self) -> Result<(), StorageError> {
         self.handle.queue.flush_messages().await
     }
 
-    /// Lets the next commit start without the usual pause, for a caller that can queue no more rows until then.
+    /// Skips the batching delay before the next commit. Intended for callers that cannot queue more rows until it
+    /// completes.
     pub fn commit_soon(&self) {
         self.handle.queue.commit_soon();
     }
 
-    /// Whether the database has accepted a write recently, and the last one did not fail. Tells a slow [`Log::flush`]
-    /// from a stuck one.
+    /// Returns whether the last write succeeded and was recent, which distinguishes a slow [`Log::flush`] from a stuck
+    /// one.
     #[must_use]
     pub fn is_progressing(&self) -> bool {
         self.handle.queue.is_progressing()
     }
 
-    /// Pause that a sender should make after a message of this size. Zero while little waits in the queue. So busy
-    /// senders are slowed down to the speed of the database.
+    /// Returns how long a sender should pause after a message of this size. This backpressure throttles busy senders to
+    /// the database's write rate, and is zero while the queue is short.
     #[must_use]
     pub fn pause(&self, message_bytes: usize) -> Duration {
         self.handle.queue.pause(message_bytes)
     }
 
-    /// Usage of the queue, and the error of the writer's last attempt.
+    /// Returns the queue's occupancy and the error, if any, from the writer's last attempt.
     pub(crate) fn queue_usage(&self) -> QueueUsage {
         self.handle.queue.usage()
     }
 
-    /// Refuses new rows, writes the queued ones and ends the writer. Makes only one attempt if the database is
+    /// Stops accepting rows, flushes the queue and shuts down the writer. Does not retry if the database is
     /// unavailable.
     pub(crate) async fn close(&self) -> Result<(), StorageError> {
         let flushed = self.handle.queue.flush();
@@ -251,7 +250,7 @@ impl Log {
         flushed.await
     }
 
-    /// Deletes the rows of a deleted account that are still queued, after they are written.
+    /// Arranges for a deleted account's queued rows to be deleted once they have been written.
     pub(crate) fn forget(&self, account: AccountId) {
         self.handle.queue.forget(account);
     }
@@ -262,7 +261,7 @@ impl Log {
     }
 }
 
-/// Future with the result of a commit, from [`Log::append`].
+/// Future returned by [`Log::append`], which resolves to the commit result.
 #[derive(Debug)]
 pub struct Appended(oneshot::Receiver<Result<(), StorageError>>);
 

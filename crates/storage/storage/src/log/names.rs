@@ -1,8 +1,9 @@
-//! Index of the IDs that authors have given their messages. A retraction (XEP-0424) names its message so.
+//! Index of sender-assigned message IDs, which retractions (XEP-0424) use to refer to a message. They are called
+//! *names* here to distinguish them from log IDs.
 //!
-//! Writing a message does not touch the index, because most conversations never need it. A search adds the messages that
-//! have come since the last one, and then older ones until it finds the name. So the index has one unbroken range of each
-//! conversation, and each message is read once, however many searches there are.
+//! The index is built lazily because most conversations never need it. A lookup first indexes the messages that arrived
+//! since the previous lookup, then works backward until it finds the name. The index therefore always covers one
+//! contiguous range of each conversation, and no message is scanned twice.
 
 use sha2::{Digest as _, Sha256};
 
@@ -11,26 +12,26 @@ use super::{ArchiveFilter, Log, LogOwner, PageEnd, StoredMessage};
 use crate::db::{Sql, Value, args, insert_missing};
 use crate::{LogId, StorageError};
 
-/// Messages that are indexed in one transaction.
+/// Number of messages indexed per transaction.
 const PAGE_ROWS: u32 = 50;
 
-/// The archived messages of one owner with one other party.
+/// The archived messages exchanged between an archive's owner and one other party.
 pub struct Conversation<'a> {
-    /// Owner of the archive.
+    /// Selects the archive to search.
     pub owner: LogOwner,
     /// Bare JID of the other party.
     pub peer: &'a str,
-    /// All messages before this ID are written. Later ones are not indexed yet.
+    /// Exclusive upper bound for indexing. All messages before this ID must already be written.
     pub end: LogId,
-    /// Returns the name by which a message is found. It must be the same in every search.
+    /// Extracts a message's lookup name. Must return the same name on every lookup.
     pub name_of: &'a (dyn Fn(&StoredMessage) -> String + Sync),
 }
 
 impl Log {
-    /// Finds the newest message with this name before the message `before`.
+    /// Finds the newest message with the given name that precedes `before`.
     ///
     /// # Errors
-    /// If the database does not answer, or a message is deleted while it is being indexed.
+    /// Fails if the database is unavailable, or if a message is deleted while being indexed.
     #[crate::boxed]
     pub async fn find_named(
         &self,
@@ -38,7 +39,7 @@ impl Log {
         name: &str,
         before: LogId,
     ) -> Result<Option<StoredMessage>, StorageError> {
-        // For both ends in one `SELECT`, SQLite would read everything between them.
+        // With `MIN` and `MAX` in a single `SELECT`, SQLite would scan the whole range.
         const RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
                              (SELECT MAX(id) FROM message_names WHERE conversation = ?)";
         const FIND: &str = "SELECT id FROM message_names WHERE name = ? AND id < ? ORDER BY name DESC, id DESC LIMIT 1";
@@ -60,8 +61,8 @@ impl Log {
         }
     }
 
-    /// Indexes one page: the next messages after `after`, or else the last ones before `before`. Returns the position of
-    /// the next page, if there is one.
+    /// Indexes the page following `after` or, if that is `None`, the page preceding `before`. Returns the cursor for
+    /// the next page, if any.
     async fn index_names(
         &self,
         conversation: &Conversation<'_>,
@@ -98,7 +99,8 @@ impl Log {
 }
 
 impl Conversation<'_> {
-    /// Hash of a name in this conversation. Nobody can find one that has the hash of somebody else's.
+    /// Hashes a name, scoped to this conversation. A cryptographic hash keeps users from crafting collisions with other
+    /// users' names.
     fn hash(&self, name: &str) -> i64 {
         let (kind, number) = self.owner.columns();
         let digest = Sha256::digest(format!("{kind} {number} {}\0{name}", self.peer));

@@ -1,29 +1,31 @@
-//! Pages of the log that are limited in bytes, too.
+//! Log pagination, bounded by both row count and total size.
 //!
-//! SQL limits only the number of rows, and each may be as large as a stanza. So the query of a page leaves out large
-//! stanzas. They are read afterwards, one by one, until the page is full.
+//! SQL can only limit the row count, and any row may hold a maximum-size stanza. The page query therefore omits large
+//! stanzas, which are then fetched one at a time until the page is full.
 
 use super::{Log, LogOwner, PageEnd, StoredMessage};
 use crate::db::{Row, args};
 use crate::{LogId, StorageError};
 
-/// Size of the stanzas at which a page ends, in bytes. The last one may exceed it.
+/// Soft limit on the total stanza size of a page, in bytes. The last stanza may overshoot it.
 pub const LOG_PAGE_BYTES: usize = 1024 * 1024;
-/// Size of the largest stanza that is read together with the others, in bytes. Nearly all are smaller.
+/// Largest stanza that the page query returns inline, in bytes. Nearly all stanzas are smaller.
 pub(super) const SMALL_STANZA_BYTES: usize = 16 * 1024;
-/// Maximum number of larger stanzas in a page. Each needs a query, and callers have a timeout for the whole page.
+/// Maximum number of large stanzas per page. Each costs an extra query, and callers apply one timeout to the whole
+/// page.
 const LARGE_STANZAS_MAX: usize = 16;
 
-/// Messages of one query. A page can have fewer than were asked for although more follow.
+/// One page of query results. A page may be shorter than requested even if more messages follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogPage {
     /// The messages, oldest first.
     pub rows: Vec<StoredMessage>,
-    /// Position for the next page, in the direction of the query; `None` if no message follows.
+    /// Cursor for the next page in the query's direction, or `None` if this is the last page.
     pub next: Option<LogId>,
 }
 
-/// Columns for [`Log::read_row`]. The parameter is [`PageSize::stanza_bytes`]; a larger stanza is `NULL`.
+/// Column list for [`Log::read_row`]. Takes [`PageSize::stanza_bytes`] as a bind parameter and yields `NULL` for larger
+/// stanzas.
 macro_rules! page_columns {
     () => {
         "id, peer, peer_resource, direction, CASE WHEN LENGTH(stanza) <= ? THEN stanza END, archived, delivered, \
@@ -32,17 +34,17 @@ macro_rules! page_columns {
 }
 pub(super) use page_columns;
 
-/// Size of a page.
+/// Row and byte limits for a page.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PageSize {
     pub(super) rows: u32,
     bytes: usize,
-    /// Size of the largest stanza that the query of the page returns, for [`page_columns`].
+    /// Largest stanza returned inline; the bind parameter of [`page_columns`].
     pub(super) stanza_bytes: i64,
 }
 
 impl PageSize {
-    /// At most this number of rows, and [`LOG_PAGE_BYTES`].
+    /// Limits a page to `rows` rows and [`LOG_PAGE_BYTES`].
     pub(super) fn limited(rows: u32) -> Self {
         Self {
             rows,
@@ -51,7 +53,7 @@ impl PageSize {
         }
     }
 
-    /// At most this number of rows, however large they are. It needs only one query.
+    /// Limits a page by row count only, so that it can be read in a single query.
     pub(super) fn of_rows(rows: u32) -> Self {
         Self {
             rows,
@@ -62,7 +64,7 @@ impl PageSize {
 }
 
 impl Log {
-    /// Makes a page of the rows that the database returned from this end.
+    /// Builds a page from query results that are ordered starting at `end`.
     pub(super) async fn read_page(
         &self,
         owner: LogOwner,
@@ -90,14 +92,15 @@ impl Log {
             rows.reverse();
         }
         if let Some(last) = rows.last() {
-            // So a later message sorts after those that somebody has read.
+            // Ensure that new messages sort after any that have already been read.
             self.ids.observe(last.id);
         }
-        let next = next.filter(|_| is_full || found.len() > 0);
+        let next = if is_full || found.len() > 0 { next } else { None };
         Ok(LogPage { rows, next })
     }
 
-    /// Reads a row with the columns of [`page_columns`]; `None` if it was deleted before its stanza could be read.
+    /// Decodes a [`page_columns`] row, fetching its stanza if that was omitted. Returns `None` if the message has been
+    /// deleted in the meantime.
     pub(super) async fn read_row(&self, owner: LogOwner, row: &Row) -> Result<Option<StoredMessage>, StorageError> {
         const STANZA: &str = "SELECT stanza FROM message_log WHERE id = ?";
         let mut stanza = row.maybe_bytes(4)?;

@@ -1,4 +1,6 @@
-//! Queue between sessions and the log's writer. Bounded by rows and by bytes.
+//! Write queue between sessions and the log writer.
+//!
+//! The queue is bounded by row count and size. It paces group commits and applies backpressure to senders as it fills.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,61 +14,63 @@ use super::batch::{BYTES_PER_COMMIT, Batch, Callback, Notes, ROWS_PER_COMMIT, Se
 use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
-/// Time between the starts of two commits, unless a batch is full earlier. A commit is much more expensive than a row,
-/// and acknowledgements come only a few milliseconds later.
+/// Minimum interval between commit starts, unless a batch fills up sooner. A commit costs far more than a row, and
+/// waiting delays acks by only a few milliseconds.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The same time after a commit with at least [`BUSY_ROWS`] rows. At 1,000 messages a second there are 50 commits.
+/// Commit interval after a commit of at least [`BUSY_ROWS`] rows. At 1,000 messages per second, this yields 50 commits
+/// per second.
 const BUSY_COMMIT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Number of rows in a commit from which the log counts as busy. A client that sends each message only after the
-/// acknowledgement of the one before causes commits of one row, and does not wait longer.
+/// Commit size at which the log is considered busy. A client that waits for each ack before sending its next message
+/// produces single-row commits, so it never incurs the longer interval.
 const BUSY_ROWS: usize = 4;
 
-/// Maximum number of queued acknowledgements for each row that fits into the queue. They are small, and a dropped one
-/// causes a second delivery of its message.
+/// Ack capacity as a multiple of the queue's row capacity. Acks are small, and dropping one causes a duplicate
+/// delivery.
 const NOTES_PER_ROW: usize = 4;
 
-/// Time that notes are held back, to be written together. Nobody waits for a note, but if the server fails, messages
-/// whose acknowledgement was not written are delivered a second time.
+/// How long updates are delayed for batching. No caller waits for them, but messages whose acks are unwritten when the
+/// node crashes are redelivered.
 const NOTES_DELAY: Duration = Duration::from_millis(250);
 
-/// Pause between two rows of one sender when the queue is nearly full.
+/// Delay between a sender's messages when the queue is nearly full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Bytes per second that one sender may add to a busy queue. So long messages do not fill the queue, and short ones are
-/// hardly delayed.
+/// Per-sender rate limit while the queue is busy. Keeps large messages from filling the queue while barely delaying
+/// small ones.
 const BUSY_BYTES_PER_SECOND: u32 = 512 * 1024;
 
-/// Size from which the queue is busy for short and for long messages, in bytes. The limit begins at half of it.
+/// Queue sizes in bytes at which short and long messages, respectively, are fully rate-limited. Throttling ramps up
+/// from half of each value.
 const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
 
 /// Maximum size of a short message, in bytes.
 const SHORT_BYTES_MAX: usize = 4 << 10;
 
-/// Divisor of the bound: the further room for events that cannot be refused.
+/// Events that cannot be rejected get extra headroom of `max_bytes` divided by this value.
 const EVENT_RESERVE_PART: usize = 2;
 
-/// Time without a successful write after which the writer counts as stuck.
+/// How long the writer can go without a successful write before it is considered stalled.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Usual maximum size of the queued rows, in bytes.
+/// Default queue capacity in bytes.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "database_log_queue",
-    subject: "Messages that wait for the database",
+    subject: "Messages waiting to be written to the database",
     unit: Unit::Bytes,
     bounds: &[("server", Bound::Fixed(QUEUE_BYTES))],
-    excess: "Senders are slowed down long before. At the limit, the message is refused.",
+    excess: "Senders are throttled well before the limit. At the limit, the message is rejected.",
 };
 
-/// Rows and notes that wait for the writer.
+/// Rows and updates waiting for the writer.
 pub(super) struct Queue {
     state: Mutex<State>,
     /// Wakes an idle writer.
     wake: Notify,
-    /// Starts the next commit before [`COMMIT_INTERVAL`] is over.
+    /// Starts the next commit without waiting for [`COMMIT_INTERVAL`] to elapse.
     commit_now: Notify,
     max_rows: usize,
     max_bytes: usize,
@@ -74,48 +78,48 @@ pub(super) struct Queue {
 
 #[derive(Default)]
 struct State {
-    /// Next batch.
+    /// The batch being accumulated for the next commit.
     gathered: Batch,
-    /// Rows that are queued or being written.
+    /// Number of rows queued or being written.
     rows: usize,
-    /// Size of these rows, and of the events that are queued or being written.
+    /// Total size of the rows and events queued or being written.
     bytes: usize,
-    /// The writer is writing notes.
+    /// Whether the batch being written contains updates.
     is_writing_notes: bool,
-    /// Some of these notes change rows of the log.
+    /// Whether any of those updates modify message rows.
     is_changing_rows: bool,
-    /// Time from which the next commit may start.
+    /// Earliest start of the next commit.
     next_commit_at: Option<Instant>,
-    /// Time of the oldest note in the next batch.
+    /// When the oldest pending update was queued.
     noted_at: Option<Instant>,
     /// Time of the last successful write.
     written_at: Option<Instant>,
     is_closed: bool,
-    /// Error of the writer's last attempt, while it retries.
+    /// The most recent write error, set while the writer is retrying.
     write_error: Option<StorageError>,
 }
 
-/// Usage of the queue in front of the message log.
+/// Current utilization of the message log's write queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueUsage {
-    /// Messages that are queued or being written.
+    /// Number of messages queued or being written.
     pub rows: u64,
-    /// Maximum number of messages. More are refused.
+    /// Capacity in messages. Further messages are rejected.
     pub rows_max: u64,
-    /// Size of these messages in bytes.
+    /// Total size of those messages in bytes.
     pub bytes: u64,
-    /// Maximum size in bytes.
+    /// Capacity in bytes.
     pub bytes_max: u64,
-    /// Error of the writer's last attempt, while it retries.
+    /// The most recent write error, set while the writer is retrying.
     pub write_error: Option<String>,
 }
 
-/// Next action of the writer.
+/// The writer's next action.
 enum Next {
     Write(Batch),
-    /// Commit at this time.
+    /// Commit at the given time.
     WaitUntil(Instant),
-    /// There are only notes. Wait for messages, at most until this time.
+    /// Only updates are pending. Wait until the deadline for messages to commit them with.
     WaitForMessages(Instant),
     Sleep,
     End,
@@ -148,6 +152,7 @@ impl Queue {
         state.write_error.is_none() && state.written_at.is_some_and(|at| at.elapsed() < STUCK_TIMEOUT)
     }
 
+    /// Returns the backpressure delay for a sender that has queued a message of this size.
     pub(super) fn pause(&self, message_bytes: usize) -> Duration {
         let (rows, bytes) = {
             let state = self.state.lock();
@@ -197,7 +202,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Queues an event without a row. If nobody waits for it, it may exceed the bound by a part.
+    /// Queues an event that has no row. Events without a callback may use the reserve beyond the byte limit.
     pub(super) fn publish(&self, event: NewEvent, callback: Option<Callback>) -> Result<(), StorageError> {
         let reserve = if callback.is_none() {
             self.max_bytes / EVENT_RESERVE_PART
@@ -223,8 +228,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether the next commit should start at once: the batch is large enough, or the queue is half full and senders
-    /// would be slowed down.
+    /// Returns whether to commit immediately, either because the batch is large enough or because the queue is half
+    /// full and senders would be throttled.
     fn is_batch_full(&self, state: &State) -> bool {
         state.rows >= ROWS_PER_COMMIT.min(self.max_rows / 2) || state.bytes >= BYTES_PER_COMMIT.min(self.max_bytes / 2)
     }
@@ -255,7 +260,7 @@ impl Queue {
         self.note(|notes| notes.forgotten.push(account));
     }
 
-    /// Adds to the notes of the next batch.
+    /// Adds updates to the next batch and wakes the writer if necessary.
     fn note(&self, add: impl FnOnce(&mut Notes)) {
         let must_wake = {
             let mut state = self.state.lock();
@@ -272,12 +277,12 @@ impl Queue {
         }
     }
 
-    /// Requests a flush at once. The returned future completes when everything queued so far is written.
+    /// Requests a flush without waiting to be polled. The future completes once everything queued so far is written.
     pub(super) fn flush(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
         self.flush_unless(State::is_idle)
     }
 
-    /// Like [`Queue::flush`], but does not wait for times of logins.
+    /// Like [`Queue::flush`], but does not wait for last-seen updates.
     pub(super) fn flush_messages(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
         self.flush_unless(State::has_written_messages)
     }
@@ -322,7 +327,7 @@ impl Queue {
         self.state.lock().is_closed
     }
 
-    /// Waits for the next batch and for the time to commit it. Returns `None` if the queue is closed and empty.
+    /// Waits until a batch is due and returns it. Returns `None` once the queue is closed and drained.
     pub(super) async fn next_batch(&self) -> Option<Batch> {
         loop {
             match self.next_action() {
@@ -330,7 +335,7 @@ impl Queue {
                 Next::End => return None,
                 Next::Sleep => self.wake.notified().await,
                 Next::WaitForMessages(until) => _ = timeout_at(until, self.wake.notified()).await,
-                // New rows do not wake the writer meanwhile, unless the batch is full.
+                // New rows interrupt this wait only if they fill the batch.
                 Next::WaitUntil(at) => _ = timeout_at(at, self.commit_now.notified()).await,
             }
         }
@@ -346,7 +351,8 @@ impl Queue {
         if state.gathered.has_only_flushes() {
             return Next::Write(std::mem::take(&mut state.gathered));
         }
-        let notes_due_at = state.noted_at.map_or(now, |noted_at| noted_at + NOTES_DELAY);
+
+        let notes_due_at = state.noted_at.map_or(now, |queued_at| queued_at + NOTES_DELAY);
         if !state.is_closed {
             if !state.gathered.is_due() && now < notes_due_at {
                 return Next::WaitForMessages(notes_due_at);
@@ -358,6 +364,7 @@ impl Queue {
                 return Next::WaitUntil(at);
             }
         }
+
         let batch = if state.is_closed || now >= notes_due_at {
             state.take_all()
         } else {
@@ -370,15 +377,14 @@ impl Queue {
         Next::Write(batch)
     }
 
-    /// Frees the space of rows whose results are reported.
+    /// Releases the capacity held by completed writes.
     pub(super) fn release(&self, rows: usize, bytes: usize) {
         let mut state = self.state.lock();
         state.rows = state.rows.saturating_sub(rows);
         state.bytes = state.bytes.saturating_sub(bytes);
     }
 
-    /// Records the result of an attempt: an error, or `None` for a successful write. An error fails all requested
-    /// flushes.
+    /// Records the outcome of a write attempt (`None` on success). An error fails all pending flushes.
     pub(super) fn record_attempt(&self, write_error: Option<&StorageError>) {
         let failed_flushes = {
             let mut state = self.state.lock();
@@ -395,7 +401,7 @@ impl Queue {
         }
     }
 
-    /// Waits until the queue is closed, but no longer than `delay`.
+    /// Waits until the queue is closed or `delay` elapses.
     pub(super) async fn wait_until_closed(&self, delay: Duration) {
         let _ = timeout(delay, async {
             while !self.is_closed() {
@@ -413,7 +419,7 @@ impl State {
         std::mem::take(&mut self.gathered)
     }
 
-    /// Takes the new rows, and leaves the notes that may wait.
+    /// Takes the new rows and events, leaving behind any updates that can be delayed further.
     fn take_rows(&mut self) -> Batch {
         if self.gathered.must_write_notes() {
             return self.take_all();
@@ -431,18 +437,18 @@ impl State {
         }
     }
 
-    /// Whether all events, all rows and their changes are written.
+    /// Returns whether all events, rows and row updates have been written.
     fn has_written_messages(&self) -> bool {
         self.rows == 0 && self.bytes == 0 && !self.is_changing_rows && !self.gathered.notes.are_about_messages()
     }
 
-    /// Whether everything queued so far is written.
+    /// Returns whether everything queued so far has been written.
     fn is_idle(&self) -> bool {
         self.rows == 0 && self.bytes == 0 && !self.is_writing_notes && self.gathered.is_empty()
     }
 }
 
-/// Used part of the upper half of a bound, from 0 to 1.
+/// Returns a factor that rises linearly from 0 at half of `bound` to 1 at `bound`.
 fn over_half(used: usize, bound: usize) -> f64 {
     let half = (bound / 2).max(1);
     used.saturating_sub(half).min(half) as f64 / half as f64
@@ -550,7 +556,7 @@ mod tests {
         assert_eq!(
             batch.notes.acknowledged,
             [(owner, LogId::from_raw(1))],
-            "of a row that is not written yet"
+            "an ack for an unwritten row is batched with that row"
         );
     }
 

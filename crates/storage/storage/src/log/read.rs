@@ -1,4 +1,4 @@
-//! Queries of the log.
+//! Offline queue queries and message lookups by ID.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -10,8 +10,9 @@ use crate::db::{Row, Sql, Value, args, many};
 use crate::{AccountId, LogId, StorageError};
 
 impl Log {
-    /// Undelivered messages of an owner (offline messages), in order: at most `limit` rows after the row `after`.
-    /// Includes everything that was queued on this node before. For requests of clients, use [`Log::undelivered_page`].
+    /// Returns up to `limit` of an owner's undelivered (offline) messages following `after`, in order.
+    ///
+    /// Includes everything previously queued on this node. For client requests, use [`Log::undelivered_page`].
     pub async fn undelivered(
         &self,
         owner: LogOwner,
@@ -22,10 +23,10 @@ impl Log {
         Ok(page.rows)
     }
 
-    /// Like [`Log::undelivered`], but ends after [`LOG_PAGE_BYTES`].
+    /// Like [`Log::undelivered`], but stops after [`LOG_PAGE_BYTES`].
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn undelivered_page(
         &self,
         owner: LogOwner,
@@ -42,7 +43,7 @@ impl Log {
         after: Option<LogId>,
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
-        // `? + 0`: SQLite would plan the statement again for each limit, which takes as long as the query itself.
+        // `? + 0` keeps SQLite from replanning the statement for each limit, which costs as much as the query itself.
         const PAGE: Sql = Sql::differing(concat!(page!(), " + 0"), page!());
         self.flush_messages().await?;
         let (kind, number) = owner.columns();
@@ -59,10 +60,10 @@ impl Log {
         self.read_page(owner, rows, PageEnd::Oldest, size).await
     }
 
-    /// IDs of an owner's undelivered messages in this range. Cheaper than [`Log::undelivered`].
+    /// Returns the IDs of an owner's undelivered messages in `range`. Cheaper than [`Log::undelivered`].
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn undelivered_ids(
         &self,
         owner: LogOwner,
@@ -77,7 +78,7 @@ impl Log {
         rows.iter().map(|row| row.log_id(0)).collect()
     }
 
-    /// Those of the accounts that have undelivered messages, in flight or not.
+    /// Returns the subset of `accounts` that have undelivered messages, including in-flight ones.
     pub async fn with_undelivered(&self, accounts: &[AccountId]) -> Result<Vec<AccountId>, StorageError> {
         const AT_ONCE: usize = 16;
         const WITH_MESSAGES: &str = "SELECT id FROM accounts WHERE id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
@@ -86,7 +87,7 @@ impl Log {
         self.flush_messages().await?;
         let mut found = Vec::new();
         for chunk in accounts.chunks(AT_ONCE) {
-            // A short chunk repeats its last account, so that one prepared statement is enough.
+            // Pad a short chunk with its last account so that one prepared statement suffices.
             let values: [Value<'_>; AT_ONCE] = std::array::from_fn(|index| chunk[index.min(chunk.len() - 1)].into());
             for row in self.db.rows(WITH_MESSAGES, &values).await? {
                 found.push(row.account(0)?);
@@ -95,7 +96,7 @@ impl Log {
         Ok(found)
     }
 
-    /// Number and size of an owner's undelivered messages, for its quota.
+    /// Returns the count and size of an owner's undelivered messages, for quota checks.
     pub async fn usage(&self, owner: LogOwner) -> Result<LogUsage, StorageError> {
         const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
         self.flush_messages().await?;
@@ -106,10 +107,10 @@ impl Log {
         }
     }
 
-    /// Number and size of an owner's undelivered messages for each sender (a bare JID), in no order.
+    /// Returns the count and size of an owner's undelivered messages per sender (bare JID), in no particular order.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn usage_by_peer(&self, owner: LogOwner) -> Result<Vec<(String, LogUsage)>, StorageError> {
         const USAGE: Sql = Sql::differing(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
         self.flush_messages().await?;
@@ -118,10 +119,10 @@ impl Log {
         rows.iter().map(|row| Ok((row.text(0)?, read_usage(row, 1)?))).collect()
     }
 
-    /// Whether an owner's archive has a message that was received from this bare JID.
+    /// Returns whether an owner's archive contains a message received from the bare JID `peer`.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn has_received_from(&self, owner: LogOwner, peer: &str) -> Result<bool, StorageError> {
         const RECEIVED: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND peer = ? \
@@ -132,7 +133,7 @@ impl Log {
         Ok(self.db.row(RECEIVED, values).await?.is_some())
     }
 
-    /// Row of an owner with this ID, delivered or not.
+    /// Looks up one of an owner's messages by ID, whether or not it has been delivered.
     pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<StoredMessage>, StorageError> {
         self.flush_messages().await?;
         let (kind, number) = owner.columns();
@@ -140,11 +141,12 @@ impl Log {
         row.map(|row| StoredMessage::read(owner, &row)).transpose()
     }
 
-    /// Those rows of an owner that have these IDs, delivered or not, in the order of `ids`. Ends after
-    /// [`LOG_PAGE_BYTES`]. Also returns the remaining IDs, for the next call.
+    /// Looks up an owner's messages in the order of `ids`, whether or not they have been delivered.
+    ///
+    /// Stops after [`LOG_PAGE_BYTES`] and also returns the remaining IDs to pass to the next call.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn get_page(
         &self,
@@ -160,7 +162,7 @@ impl Log {
             ")"
         );
         if ids.is_empty() {
-            // This must work while the database hangs.
+            // An empty lookup must succeed even if the database is unresponsive.
             return Ok((Vec::new(), Vec::new()));
         }
         self.flush_messages().await?;
@@ -168,7 +170,7 @@ impl Log {
         let (mut rows, mut bytes, mut tried) = (Vec::new(), 0, 0);
         for chunk in ids.chunks(AT_ONCE) {
             let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, number].map(Value::from));
-            // A short chunk repeats its last ID, so that one prepared statement is enough.
+            // Pad a short chunk with its last ID so that one prepared statement suffices.
             values.extend((0..AT_ONCE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
             let found = self.db.rows(GET_MANY, &values).await?;
             let found = found.into_iter().map(|row| Ok((row.log_id(0)?, row)));
@@ -190,10 +192,10 @@ impl Log {
     }
 }
 
-/// Reads a number of messages from this column, and their size from the next one.
+/// Reads a message count from `column` and the total size from the following column.
 fn read_usage(row: &Row, column: usize) -> Result<LogUsage, StorageError> {
     let count =
-        |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("a count of the log is negative"));
+        |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in the message log"));
     Ok(LogUsage {
         rows: count(column)?,
         bytes: count(column + 1)?,

@@ -1,8 +1,8 @@
-//! Deletion of archived messages: those that are too old or too many, and whole archives.
+//! Archive retention: enforces age, count and size limits, and deletes entire archives.
 //!
-//! An archive loses its oldest messages here, so that it has no gaps (XEP-0313 §3.2). A message that still waits for its
-//! owner leaves the archive, but stays stored until it is delivered. Messages of strangers do not count for the number
-//! and the size of an archive, so they push no others out. They have a limit of their own: see `strangers`.
+//! Messages are deleted oldest first so that an archive never has gaps (XEP-0313 §3.2). An undelivered message is
+//! removed from the archive but remains stored until delivery. Messages from strangers do not count toward the count
+//! and size limits, so they cannot displace other messages; they have a separate quota (see `strangers`).
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -12,14 +12,14 @@ use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 
-/// Number of accounts, or of sizes of messages, that are read in one step.
+/// Number of accounts or message sizes read per batch.
 const STEP: u16 = 500;
 
-/// Runs of [`Log::apply_archive_limits`] for each run that counts the messages of all archives. The other runs count
-/// only the archives with new messages.
+/// [`Log::apply_archive_limits`] counts the messages in every archive once per this many runs. Other runs check only
+/// archives with recent messages.
 const RUNS_PER_COUNT: u32 = 24;
 
-/// Selects the messages of an archive that are not from strangers, newest first.
+/// Selects an archive's messages, newest first, excluding those from strangers.
 macro_rules! newest_first {
     ($columns:literal, $hint:literal, $end:literal) => {
         concat!(
@@ -34,7 +34,7 @@ macro_rules! newest_first {
     };
 }
 
-/// Archive of one account, with its limits.
+/// An account's archive and its effective retention limits.
 struct LimitedArchive {
     owner: AccountId,
     limits: ArchiveLimits,
@@ -48,7 +48,7 @@ impl LimitedArchive {
     fn read(row: &Row, defaults: ArchiveLimits) -> Result<Self, StorageError> {
         let own = |column, default: u32| {
             let own = row.maybe_int(column)?;
-            Ok::<_, StorageError>(own.map_or(default, |own| u32::try_from(own).unwrap_or(default)))
+            Ok::<_, StorageError>(own.map_or(default, |value| u32::try_from(value).unwrap_or(default)))
         };
         Ok(Self {
             owner: row.account(0)?,
@@ -63,7 +63,7 @@ impl LimitedArchive {
 }
 
 impl Transaction {
-    /// Deletes all messages of an account.
+    /// Deletes all of an account's messages.
     pub(crate) async fn delete_log(&mut self, account: AccountId) -> Result<(), StorageError> {
         const DELETE: &str =
             "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND (delivered = 0 OR archived = 1)";
@@ -75,12 +75,13 @@ impl Transaction {
 }
 
 impl Log {
-    /// Deletes the messages of accounts that their archives no longer keep. `defaults` are the limits of archives that
-    /// have no own ones. Returns the number of deleted messages. Works in small steps, and may be cancelled between
-    /// them.
+    /// Enforces retention limits on all account archives and returns the number of messages deleted.
+    ///
+    /// `defaults` apply where neither the account nor its host overrides them. Runs in small batches and can safely be
+    /// canceled between them.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn apply_archive_limits(&self, defaults: ArchiveLimits) -> Result<u64, StorageError> {
         const ARCHIVES: &str = "SELECT a.id, COALESCE(l.max_days, h.max_days), \
@@ -133,13 +134,13 @@ impl Log {
         Ok(deleted)
     }
 
-    /// Deletes the oldest messages of an archive that has more than `max`.
+    /// Trims an archive to its newest `max` messages.
     async fn delete_surplus(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
         const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               ORDER BY id LIMIT 1 OFFSET ?";
         const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
         let ((kind, number), max) = (owner.columns(), i64::from(max));
-        // This reads only the index, and most archives are not full.
+        // Most archives are below the limit, so start with a cheap index-only check.
         if self.db.row(BEYOND, args![kind, number, max]).await?.is_none() {
             return Ok(0);
         }
@@ -150,11 +151,11 @@ impl Log {
         }
     }
 
-    /// Deletes the oldest messages of an archive that has more than `max_bytes`, as [`StoredMessage::archived_bytes`] counts them.
-    /// Returns their number. It reads the sizes of all messages that stay.
+    /// Deletes an archive's oldest messages until it fits in `max_bytes`, as measured by
+    /// [`StoredMessage::archived_bytes`], and returns the number deleted. Reads the size of every retained message.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn trim_archive(&self, owner: LogOwner, max_bytes: u64) -> Result<u64, StorageError> {
         const SIZES: Sql = Sql::differing(
@@ -184,11 +185,11 @@ impl Log {
         }
     }
 
-    /// Deletes an owner's archived messages before this one (`None`: all), in small steps. Returns their number. Those
-    /// that wait for the owner only leave the archive.
+    /// Deletes an owner's archived messages older than `before` (all of them if `None`) in small batches, and returns
+    /// the number deleted. Undelivered messages are removed from the archive but stay in the offline queue.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn delete_archived(&self, owner: LogOwner, before: Option<LogId>) -> Result<u64, StorageError> {
         const STEP_END: &str = "SELECT MAX(id), COUNT(*) FROM (SELECT id FROM message_log WHERE owner_kind = ? \

@@ -1,4 +1,4 @@
-//! A row of the log: one message of one owner.
+//! Message log rows. Each row stores one message for one owner.
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -6,54 +6,54 @@ use jiff::Timestamp;
 use crate::db::Row;
 use crate::{AccountId, HostId, LogId, RoomNumber, StorageError};
 
-/// Owner of a row.
+/// The account, room or host that a row belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LogOwner {
-    /// An account, for messages that it received or sent.
+    /// An account, which owns the messages it sent and received.
     Account(AccountId),
-    /// A room with this number, for messages that were sent to it.
+    /// A room, identified by number, which owns the messages sent to it.
     Room(i64),
-    /// A host, for its [compliance archive](crate::Compliance). The other party of a row is the sender.
+    /// A host, which owns its [compliance archive](crate::Compliance). In these rows, the other party is the sender.
     Host(HostId),
 }
 
-/// Direction of a message, as its owner sees it.
+/// Direction of a message from its owner's perspective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogDirection {
-    /// The owner received it.
+    /// Received by the owner.
     Received,
-    /// The owner sent it.
+    /// Sent by the owner.
     Sent,
 }
 
 /// A message in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredMessage {
-    /// Owner.
+    /// The account, room or host that this copy belongs to.
     pub owner: LogOwner,
-    /// Position in the log, from [`Log::next_id`](super::Log::next_id). Unique for all owners.
+    /// Position in the log, assigned by [`Log::next_id`](super::Log::next_id). Unique across all owners.
     pub id: LogId,
     /// Bare JID of the other party.
     pub peer: String,
     /// Resource of the other party; empty if it has none.
     pub peer_resource: String,
-    /// Whether the owner received or sent it.
+    /// Whether the owner sent or received the message.
     pub direction: LogDirection,
-    /// The stanza in XML, without the owner's stanza ID (XEP-0359). That is [`StoredMessage::id`].
+    /// The serialized stanza, excluding the owner's stanza ID (XEP-0359), which is [`StoredMessage::id`].
     pub stanza: Bytes,
-    /// Whether the row belongs to the archive and stays after the delivery. Other rows are deleted then.
+    /// Whether the row is part of the archive. Unarchived rows are deleted on delivery.
     pub is_archived: bool,
-    /// Whether the message was delivered, or need not be. The other rows are the offline messages.
+    /// Whether the message has been delivered or needs no delivery. Undelivered rows form the offline queue.
     pub is_delivered: bool,
-    /// Time after which the message is deleted and not delivered any more.
+    /// Time after which the message is deleted instead of delivered.
     pub expires_at: Option<Timestamp>,
-    /// Origin of the sender, if this is an archived message of a stranger: see [`Log::trim_strangers`](super::Log). Rows
-    /// that are read do not have it.
+    /// The sender's origin, if this is an archived message from a stranger (see [`Log::trim_strangers`](super::Log)).
+    /// Always `None` in rows read from the database.
     pub stranger: Option<String>,
 }
 
 impl LogOwner {
-    /// Values of the columns `owner_kind` and `owner_id`.
+    /// Returns the `owner_kind` and `owner_id` column values.
     pub(crate) fn columns(self) -> (i64, i64) {
         match self {
             Self::Account(account) => (0, account.get()),
@@ -87,12 +87,12 @@ impl LogDirection {
         match column {
             0 => Ok(Self::Received),
             1 => Ok(Self::Sent),
-            _ => Err(StorageError::corrupt("a message of the log has an unknown direction")),
+            _ => Err(StorageError::corrupt("invalid message direction in the message log")),
         }
     }
 }
 
-/// Columns in the order of [`StoredMessage::read`].
+/// Column list in the order expected by [`StoredMessage::read`].
 macro_rules! columns {
     () => {
         "id, peer, peer_resource, direction, stanza, archived, delivered, expires_at"
@@ -101,7 +101,7 @@ macro_rules! columns {
 pub(super) use columns;
 
 impl StoredMessage {
-    /// Creates an undelivered message that `owner` received from `peer` (a bare or full JID). It is deleted after the
+    /// Creates an undelivered message that `owner` received from `peer` (a bare or full JID), to be deleted on
     /// delivery.
     #[must_use]
     pub fn received(owner: impl Into<LogOwner>, id: LogId, peer: &str, stanza: impl Into<Bytes>) -> Self {
@@ -120,7 +120,7 @@ impl StoredMessage {
         }
     }
 
-    /// Like [`StoredMessage::received`], for a message that is only for the archive.
+    /// Like [`StoredMessage::received`], but for an archive-only message that needs no delivery.
     #[must_use]
     pub fn archived(owner: impl Into<LogOwner>, id: LogId, peer: &str, stanza: impl Into<Bytes>) -> Self {
         Self {
@@ -130,14 +130,13 @@ impl StoredMessage {
         }
     }
 
-    /// Size that a stanza of this length counts for in the limits of an archive, in bytes. Its row and the entries in the
-    /// indexes take space, too.
+    /// Returns the bytes that a stanza of this length counts against archive quotas, including row and index overhead.
     #[must_use]
     pub fn archived_bytes(stanza_bytes: usize) -> u64 {
         stanza_bytes as u64 + 512
     }
 
-    /// Address of the other party, with its resource if it has one.
+    /// Returns the other party's JID, including the resource if there is one.
     #[must_use]
     pub fn peer_address(&self) -> String {
         match self.peer_resource.as_str() {
@@ -150,7 +149,7 @@ impl StoredMessage {
         Self::read_with(owner, row, row.bytes(4)?)
     }
 
-    /// Reads all columns but the stanza.
+    /// Decodes a row whose stanza was read separately.
     pub(super) fn read_with(owner: LogOwner, row: &Row, stanza: Vec<u8>) -> Result<Self, StorageError> {
         Ok(Self {
             owner,
@@ -170,12 +169,12 @@ impl StoredMessage {
         (self.owner, self.id)
     }
 
-    /// Whether the row must be in the database: it is archived, or not delivered yet.
+    /// Returns whether the row must be stored, because it is archived or still undelivered.
     pub(super) fn is_needed(&self) -> bool {
         self.is_archived || !self.is_delivered
     }
 
-    /// Size of the row, as counted by the bound of the queue.
+    /// Returns the size that the row counts against the queue's byte limit.
     pub(super) fn bytes(&self) -> usize {
         self.stanza.len() + self.peer.len() + self.peer_resource.len()
     }

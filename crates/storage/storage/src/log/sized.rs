@@ -1,5 +1,6 @@
-//! SQL of a commit for SQLite and MySQL. A statement has a fixed number of parameters there, so there is one for each
-//! of several numbers of rows.
+//! Batch write statements for SQLite and MySQL.
+//!
+//! Statements on these databases take a fixed number of values, so each one is generated for several row counts.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -11,22 +12,23 @@ use super::{LogOwner, StoredMessage};
 use crate::db::Db;
 use crate::{LogId, StorageError};
 
-/// Numbers of rows for which there are statements. Each statement is prepared once, and any number of rows needs only a
-/// few of them. Up to 16 rows need one statement, because small commits are the most frequent.
+/// Row counts for which statements are generated. Each is prepared once, and a few of them can cover any batch. Small
+/// commits are the most common, so every count up to 16 gets its own statement.
 const SIZES: [usize; 20] = [256, 128, 64, 32, 16, 15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1];
 
-/// Statements that insert and acknowledge rows, in all sizes.
+/// Insert and ack statements for every row count in `SIZES`.
 pub(super) struct Sized {
     inserts: Statements,
-    /// Delete acknowledged rows that are not archived.
+    /// Statements that delete acknowledged, unarchived rows.
     deletes: Statements,
-    /// Mark acknowledged rows of the archive as delivered.
+    /// Statements that mark acknowledged, archived rows as delivered.
     marks: Statements,
 }
 
+/// Pairs of row count and SQL, largest first.
 type Statements = Vec<(usize, Arc<str>)>;
 
-/// Binds these rows to an `INSERT`. This is a macro because each driver has its own types.
+/// Binds rows to an `INSERT`. This is a macro because each driver has its own types.
 macro_rules! insert {
     ($driver:ty, $sql:expr, $rows:expr) => {
         $rows.iter().fold(sqlx::query::<$driver>($sql), |insert, row| {
@@ -46,7 +48,7 @@ macro_rules! insert {
     };
 }
 
-/// Binds these keys to a statement.
+/// Binds `(owner, id)` keys to a statement.
 macro_rules! bind_keys {
     ($driver:ty, $sql:expr, $keys:expr) => {
         $keys.iter().fold(sqlx::query::<$driver>($sql), |query, (owner, id)| {
@@ -58,7 +60,7 @@ macro_rules! bind_keys {
 
 macro_rules! write_to {
     ($name:ident, $driver:ty) => {
-        /// Inserts rows and acknowledges others, in a transaction.
+        /// Inserts rows and applies acks within the caller's transaction.
         pub(super) async fn $name(
             &self,
             db: &Db,
@@ -89,7 +91,7 @@ impl Sized {
         const INSERT: &str = "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, \
                               archived, delivered, expires_at) VALUES ";
         const KEY: &str = "(id=? AND owner_kind=? AND owner_id=?)";
-        // Each alternative is looked up by its ID. For a list of triples the database would read the whole table.
+        // Each `OR` branch is a primary key lookup, whereas a list of tuples would cause a full table scan.
         let by_keys = |before| in_all_sizes(before, KEY, " OR ", ")");
         Self {
             inserts: in_all_sizes(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
@@ -101,7 +103,7 @@ impl Sized {
     write_to!(write_sqlite, Sqlite);
     write_to!(write_mysql, MySql);
 
-    /// Whether [`Sized::insert`] needs only one statement for these rows, and so inserts all or none.
+    /// Returns whether [`Sized::insert`] writes `rows` in a single statement, and therefore atomically.
     pub(super) fn is_one_statement(rows: &[StoredMessage]) -> bool {
         SIZES.contains(&rows.len())
     }
@@ -119,7 +121,7 @@ impl Sized {
     }
 }
 
-/// Builds a statement for each size, with that many groups of parameters.
+/// Builds one statement per size by repeating the placeholder `group`.
 fn in_all_sizes(before: &str, group: &str, between: &str, after: &str) -> Statements {
     let statement = |size: usize| {
         let mut sql = String::from(before);
@@ -132,7 +134,7 @@ fn in_all_sizes(before: &str, group: &str, between: &str, after: &str) -> Statem
     SIZES.into_iter().map(statement).collect()
 }
 
-/// Splits `items` into parts for which there are statements.
+/// Splits `items` into chunks, pairing each with the statement for its size.
 fn cut<'a, 'q, T>(
     statements: &'a Statements,
     mut items: &'q [T],
@@ -181,7 +183,7 @@ mod tests {
             let searches: Vec<String> = steps
                 .filter(|step| !step.contains("INDEX ") || step.contains("USING"))
                 .collect();
-            // A deletion also looks into the tables that refer to messages.
+            // Deletes also probe the tables that reference messages.
             let of_log = searches.iter().filter(|step| step.contains("message_log"));
             assert_eq!(of_log.count(), *size);
             assert!(

@@ -1,4 +1,5 @@
-//! Writes a batch to the log: in one transaction, or in one statement, which needs only one round trip.
+//! Writes a batch to the log atomically, using a single statement (one round trip) where possible and a transaction
+//! otherwise.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -10,7 +11,7 @@ use super::{StoredMessage, arrays};
 use crate::db::{AT_ONCE, Connection, Db, Sql, Value, args, many, padded};
 use crate::{AccountId, NewEvent, StorageError};
 
-/// Statements of the writer.
+/// Executes SQL on behalf of the log writer.
 pub(super) struct Statements {
     db: Db,
     sized: Sized,
@@ -27,12 +28,13 @@ impl Statements {
         }
     }
 
-    /// Whether other processes write to the same tables at the same time.
+    /// Returns whether other processes may write to the same tables concurrently.
     pub(super) fn has_other_writers(&self) -> bool {
         self.db.kind().is_shared()
     }
 
-    /// Writes rows, events and notes in one transaction. A single row that an earlier attempt has stored is a success.
+    /// Writes rows, events and updates atomically. A single-row write also succeeds if an earlier attempt already
+    /// stored the row.
     pub(super) async fn write(
         &mut self,
         rows: &[StoredMessage],
@@ -52,6 +54,7 @@ impl Statements {
             self.is_in_doubt = true;
             result = self.try_write(rows, events, notes).await;
         }
+
         if let (Err(conflict @ StorageError::Conflict(_)), [row], []) = (&result, rows, events)
             && notes.is_empty()
         {
@@ -60,6 +63,7 @@ impl Statements {
                 confirmed => confirmed.map(drop),
             };
         }
+
         match &result {
             Ok(()) => self.is_in_doubt = false,
             Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
@@ -72,7 +76,7 @@ impl Statements {
         result
     }
 
-    /// Uses one statement if that is enough. `BEGIN` and `COMMIT` would each cost a round trip.
+    /// Makes one write attempt. Prefers a single statement, since `BEGIN` and `COMMIT` each cost a round trip.
     async fn try_write(&self, rows: &[StoredMessage], events: &[NewEvent], notes: &Notes) -> Result<(), StorageError> {
         if !events.is_empty() || self.is_in_doubt {
             return self.write_transaction(rows, events, notes).await;
@@ -111,7 +115,8 @@ impl Statements {
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         if !notes.forgotten.is_empty() {
-            // `delete_log` needs this lock. All others take it before they lock messages, so there are no deadlocks.
+            // `delete_log` needs this lock. To avoid deadlocks, take it before locking messages, as all other callers
+            // do.
             tx.lock_words().await?;
         }
         let (db, acknowledged) = (&self.db, &notes.acknowledged);
@@ -135,10 +140,11 @@ impl Statements {
         tx.commit().await
     }
 
-    /// Whether the log has this row with the same content, delivered or not. If so, waits until it is replicated.
+    /// Returns whether the log already contains this row, ignoring its delivery state. If so, waits for it to
+    /// replicate.
     async fn confirm_stored(&self, row: &StoredMessage) -> Result<bool, StorageError> {
         let (kind, number) = row.owner.columns();
-        // One transaction, so that no failover can come between the read and the barrier.
+        // Use one transaction so that a failover cannot occur between the read and the barrier.
         let mut tx = self.db.begin().await?;
         let found = tx.row(GET, args![row.id, kind, number]).await?;
         let found = found.map(|found| StoredMessage::read(row.owner, &found)).transpose()?;
@@ -158,7 +164,7 @@ macro_rules! set {
     };
 }
 
-/// Stores the times of logins and logouts. Parameters: [`seen_rows`].
+/// Updates last login and logout times. Takes its parameters from [`seen_rows`].
 const RECORD_SEEN: Sql = Sql::differing(
     concat!(
         "WITH seen (account, login, logout, status) AS (VALUES ",

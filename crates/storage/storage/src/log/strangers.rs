@@ -1,16 +1,16 @@
-//! The part of an archive that strangers have.
+//! Archive quota for messages from strangers.
 //!
-//! Their messages have a second row, in `archived_strangers`. So all other messages cost nothing more, and no message of
-//! an earlier version counts as a stranger's.
+//! These messages are tracked by an extra row in `archived_strangers`. A separate table adds no cost to other messages,
+//! and ensures that messages stored by earlier releases are never attributed to strangers.
 
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Sql, Transaction, Value, args, insert_missing, many};
 use crate::{LogId, StorageError};
 
-/// Number of messages that are deleted in one transaction.
+/// Number of messages deleted per transaction.
 const STEP: i64 = 250;
 
-/// Builds a statement for some messages. It ends with the column that has their IDs.
+/// Appends an `IN` list of message IDs to a statement that ends with the ID column.
 macro_rules! for_ids {
     ($start:literal) => {
         concat!($start, " IN (", many!("?"), ")")
@@ -18,12 +18,14 @@ macro_rules! for_ids {
 }
 
 impl Log {
-    /// Deletes messages of strangers from an archive until they have `total` bytes together, and each origin has `share`,
-    /// as [`StoredMessage::archived_bytes`] counts them. The origins with the most bytes lose their oldest messages. Returns these
-    /// origins. Messages of bare JIDs that are no strangers any more (`is_known`) stay, and count no longer.
+    /// Trims an archive's messages from strangers to `total` bytes overall and `per_origin` bytes per origin, as
+    /// measured by [`StoredMessage::archived_bytes`].
+    ///
+    /// Deletes the oldest messages from the largest origins and returns those origins. Messages from bare JIDs that are
+    /// no longer strangers (`is_known`) are kept and stop counting toward the quota.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn trim_strangers(
         &self,
@@ -54,7 +56,8 @@ impl Log {
         Ok(usage.into_iter().map(|(origin, _)| origin).collect())
     }
 
-    /// Deletes the oldest messages of an origin: one step of `excess` bytes. Returns the bytes for further steps.
+    /// Deletes one batch of an origin's oldest messages, stopping once `excess` bytes are freed. Returns the remaining
+    /// excess.
     async fn delete_oldest_of(
         &self,
         owner: LogOwner,
@@ -71,9 +74,10 @@ impl Log {
             for_ids!("DELETE FROM message_words WHERE id"),
             for_ids!("DELETE FROM message_words WHERE id"),
         );
-        // A message that waits for its owner only leaves the archive.
+        // Undelivered messages are removed from the archive but stay in the offline queue.
         const LEAVE: &str = for_ids!("UPDATE message_log SET archived = 0 WHERE id");
         const DELETE: &str = for_ids!("DELETE FROM message_log WHERE delivered = 1 AND id");
+
         let (kind, number) = owner.columns();
         let rows = self.db.rows(OLDEST, args![kind, number, origin, STEP]).await?;
         let (mut unmarked, mut deleted) = (Vec::new(), Vec::new());
@@ -88,6 +92,7 @@ impl Log {
                 deleted.push([Value::from(id)]);
             }
         }
+
         let mut tx = self.db.begin().await?;
         tx.lock_words().await?;
         for statement in [FORGET_WORDS, LEAVE.into(), DELETE.into()] {
@@ -100,7 +105,7 @@ impl Log {
 }
 
 impl Transaction {
-    /// Records which of these new rows are messages of strangers.
+    /// Records which of the newly inserted `rows` came from strangers.
     pub(super) async fn mark_strangers(&mut self, rows: &[StoredMessage]) -> Result<(), StorageError> {
         const MARK: Sql = insert_missing!(
             "INSERT INTO archived_strangers (id, owner_kind, owner_id, origin, bytes) VALUES ",
@@ -122,7 +127,7 @@ impl Transaction {
     }
 }
 
-/// The size to which the largest of these sizes must be cut, so that all fit into the total.
+/// Returns the largest cap on each of `sizes` that keeps their sum within `total` (max-min fairness).
 fn fair_level(mut sizes: Vec<u64>, mut total: u64) -> u64 {
     sizes.sort_unstable();
     for (index, size) in sizes.iter().enumerate() {

@@ -1,7 +1,7 @@
-//! Deletion of old messages from all archives of accounts at once.
+//! Bulk deletion of old messages across all account archives.
 //!
-//! IDs grow with time, so the old messages are one range of the primary key. Deleting it piece by piece needs a few
-//! statements for thousands of rows, however many accounts own them, and frees whole pages of the table.
+//! IDs increase with time, so old messages form a contiguous primary key range. Deleting that range in batches takes
+//! only a few statements for thousands of rows, however many accounts own them, and frees entire table pages.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,13 @@ use super::Log;
 use crate::db::{Sql, args};
 use crate::{DatabaseKind, LogId, StorageError};
 
-/// Number of messages in one step of a deletion. It takes some dozen milliseconds.
+/// Number of messages per deletion batch. A batch takes tens of milliseconds.
 pub(super) const STEP_ROWS: i64 = 2_000;
-/// Shortest pause between two steps.
+/// Minimum pause between batches.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// Condition for the rows of `message_log` in a range whose archives have a certain limit. Parameters: first ID, ID after
-/// the last, default limit, the limit.
+/// Matches the `message_log` rows in an ID range whose archive has a given age limit. Parameters: start ID (inclusive),
+/// end ID (exclusive), default limit, limit to match.
 macro_rules! too_old {
     () => {
         "message_log.id >= ? AND message_log.id < ? AND owner_kind = 0 AND archived + delivered = 2 AND \
@@ -26,8 +26,9 @@ macro_rules! too_old {
 }
 
 impl Log {
-    /// Applies the age limits of the server and of hosts. Returns the number of deleted messages. It leaves those that
-    /// still wait for their owner, and those of accounts with a limit that no host has.
+    /// Enforces the server-wide and per-host age limits, and returns the number of messages deleted.
+    ///
+    /// Skips undelivered messages, and accounts whose own limit matches none of these.
     pub(super) async fn sweep(&self, default_days: u32) -> Result<u64, StorageError> {
         const OF_HOSTS: &str = "SELECT DISTINCT max_days FROM archive_host_limits WHERE max_days > 0";
         let mut limits = vec![default_days];
@@ -65,8 +66,9 @@ impl Log {
             "SELECT id FROM message_words WHERE id >= ? AND id < ? LIMIT 1",
         );
         const DELETE: &str = concat!("DELETE FROM message_log WHERE ", too_old!());
+
         let first_kept = self.first_within(days);
-        // Rows that stay, such as those of rooms, are not read again in each run.
+        // Resume where the last run stopped, to avoid rescanning retained rows such as room messages.
         let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::MIN);
         let mut deleted = 0;
         while from < first_kept {
@@ -90,13 +92,15 @@ impl Log {
         Ok(deleted)
     }
 
-    /// The first ID that is not older than this number of days.
+    /// Returns the lowest ID that is at most `days` days old.
     pub(super) fn first_within(&self, days: u32) -> LogId {
         self.clock.first_id_at(self.clock.cutoff(crate::days(days)).time())
     }
 
-    /// Leaves the database to others after a step of a deletion. The busier it is, the longer a step takes, and the longer
-    /// is the pause. SQLite has one writer, so others get half of the time there.
+    /// Yields the database to other work after a deletion batch.
+    ///
+    /// The pause is proportional to the batch's duration, so it grows with load. SQLite allows only one writer, so
+    /// there half of the time is left to others.
     pub(super) async fn pause_after_step(&self, started: Instant) {
         let divisor = if self.db.kind() == DatabaseKind::Sqlite { 1 } else { 8 };
         tokio::time::sleep(PAUSE_MIN.max(started.elapsed() / divisor)).await;

@@ -1,9 +1,9 @@
-//! Words of archived messages, for searches (XEP-0431). Each database has its own kind of index: FTS5 in SQLite,
-//! `tsvector` in PostgreSQL, `FULLTEXT` in MySQL.
+//! Full-text search of archived messages (XEP-0431), using FTS5 on SQLite, `tsvector` on PostgreSQL and `FULLTEXT` on
+//! MySQL.
 //!
-//! Writing a message does not touch the index. [`Log::index_words`] adds new messages later, in batches. To the
-//! database a word has only letters, digits and underscores. So its own rules for words, such as a minimum length, do
-//! not matter, and all databases find the same messages.
+//! Indexing stays off the write path: [`Log::index_words`] adds new messages later, in batches. Words are encoded as
+//! ASCII alphanumerics and underscores, which bypasses each database's tokenizer rules (such as a minimum word length)
+//! so that all databases return the same results.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,32 +15,31 @@ use super::{Log, LogOwner, LogPage};
 use crate::db::{Sql, Transaction, Value, args};
 use crate::{DatabaseKind, LogId, StorageError};
 
-/// Messages that are indexed in one transaction. Other writers wait for it.
+/// Number of messages indexed per transaction. The transaction blocks other writers.
 const BATCH_ROWS: u16 = 50;
-/// Pause between two batches, so that other writers do not wait long.
+/// Pause between batches, to let other writers proceed.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Time before the last indexed message in which new ones are still looked for. Another node may write
-/// a message a little later than one with a greater ID.
+/// How far before the last indexed message to rescan, since peers may commit messages slightly out of ID order.
 const OVERLAP: Duration = Duration::from_secs(10);
-/// Maximum number of different words of one message.
+/// Maximum number of distinct words indexed per message.
 const WORDS_MAX: usize = 1000;
-/// Maximum length of a word in the index. MySQL ignores longer ones than 84 bytes.
+/// Maximum length of an encoded word. MySQL ignores words longer than 84 bytes.
 const WORD_BYTES_MAX: usize = 80;
-/// Length from which a searched word also finds longer ones that begin with it.
+/// Minimum length for a search term to match as a prefix.
 const PREFIX_CHARS_MIN: usize = 3;
 
-/// Words that a message must have to be found. Upper and lower case are the same.
+/// Case-insensitive search terms, all of which must occur in a matching message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SearchedWords(BTreeSet<String>);
 
 impl SearchedWords {
-    /// The words of a text, in any order.
+    /// Splits a query into terms. Their order is irrelevant.
     #[must_use]
     pub fn of(text: &str) -> Self {
         Self(split_words(text))
     }
 
-    /// Whether a text has all of them. Without any, nothing is found.
+    /// Returns whether `text` contains every term. An empty query matches nothing.
     #[must_use]
     pub fn are_in(&self, text: &str) -> bool {
         let words = split_words(text);
@@ -55,19 +54,18 @@ impl SearchedWords {
     }
 }
 
-/// Function that returns the text of a stanza; `None` if it has none.
+/// Extracts the searchable text from a serialized stanza, if it has any.
 pub type TextOf = fn(&[u8]) -> Option<String>;
 
 impl Log {
-    /// Adds the words of new archived messages to the index: those of about `max_rows`. Returns whether all messages
-    /// are in it now.
+    /// Indexes up to roughly `max_rows` newly archived messages. Returns whether the index has caught up.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn index_words(&self, text_of: TextOf, max_rows: u64) -> Result<bool, StorageError> {
         self.flush_messages().await?;
-        // The next call looks at later messages again, because other nodes may still write some before them.
+        // The next call rescans everything past this point, because peers may still write messages in that range.
         let complete_up_to = self.clock.end_id_at(self.clock.now());
         let (mut rows, mut after) = (0, None);
         loop {
@@ -84,11 +82,11 @@ impl Log {
         }
     }
 
-    /// Has [`Log::index_words`] and [`Log::find_named`] look at all messages from this one on again: some were added
-    /// between older ones.
+    /// Makes [`Log::index_words`] and [`Log::find_named`] rescan all messages starting at `first`. Call this after
+    /// inserting backdated messages.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn index_again_from(&self, first: LogId) -> Result<(), StorageError> {
         const MOVE_BACK: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
@@ -98,8 +96,8 @@ impl Log {
         self.db.execute(MOVE_BACK, args![first, first]).await.map(|_| ())
     }
 
-    /// Adds the next messages to the index: those after `after`, or after the position in the database. That moves up to
-    /// `complete_up_to` at most. Returns their number, and the last one.
+    /// Indexes the batch following `after`, or following the stored position if `None`, and advances that position no
+    /// further than `complete_up_to`. Returns the number of messages indexed and the last ID.
     async fn index_batch(
         &self,
         text_of: TextOf,
@@ -115,7 +113,7 @@ impl Log {
         );
         let mut tx = self.db.begin().await?;
         let position = LogId::from_raw(tx.lock_words().await?);
-        // Otherwise `index_again_from` has moved the position back since the last batch.
+        // Discard the cursor if `index_again_from` has rewound the position since the last batch.
         let after = after.filter(|after| position >= complete_up_to.min(*after));
         let mut last =
             after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP).raw() - 1));
@@ -133,11 +131,12 @@ impl Log {
         Ok((rows.len() as u64, last))
     }
 
-    /// Like [`Log::archived_page`], for messages that have all these words. Only indexed messages are found. The database
-    /// reads the entries of each word in the owner's archive, however few messages are wanted.
+    /// Like [`Log::archived_page`], but returns only indexed messages that contain all of `words`.
+    ///
+    /// Regardless of `limit`, the database reads every index entry for each term in the owner's archive.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn search(
         &self,
@@ -163,7 +162,7 @@ impl Log {
         let size = PageSize::limited(limit);
         let mut first = [Value::from(size.stanza_bytes), Value::from(condition.as_str())];
         if self.db.kind() == DatabaseKind::Postgres {
-            // Its statement has the search before the columns.
+            // In the PostgreSQL statement, the search expression precedes the column list.
             first.reverse();
         }
         let rest = args![
@@ -186,7 +185,7 @@ impl Log {
         self.read_page(owner, rows, end, size).await
     }
 
-    /// Condition for messages with all these words, in the language of the database's index.
+    /// Builds an expression that matches all of `words`, in the database's full-text query syntax.
     fn condition(&self, owner: &str, words: &SearchedWords) -> String {
         let (before, between, any_end) = match self.db.kind() {
             DatabaseKind::Sqlite => ("", " ", "*"),
@@ -201,66 +200,69 @@ impl Log {
     }
 }
 
-/// Deletes the words of one message. Parameter: its ID.
+/// Removes one message from the index. Parameter: message ID.
 const FORGET: Sql = Sql::of_each(
     "DELETE FROM message_words WHERE rowid = ?",
     "DELETE FROM message_words WHERE id = ?",
     "DELETE FROM message_words WHERE id = ?",
 );
 
-/// Deletes the words of an owner's messages up to one. Parameters: `owner_kind`, `owner_id`, ID.
+/// Removes an owner's messages from the index, up to and including an ID. Parameters: `owner_kind`, `owner_id`, ID.
 const FORGET_UP_TO: Sql = forget_matching!("m.owner_kind = ? AND m.owner_id = ? AND m.archived = 1 AND m.id <= ?");
 
-/// Deletes the words of expired messages. Parameter: a time.
+/// Removes expired messages from the index. Parameter: cutoff time.
 const FORGET_EXPIRED: Sql = forget_matching!("m.expires_at <= ?");
 
 impl Transaction {
-    /// Returns the ID up to which messages are in the index. No other transaction can change the index until this one
-    /// ends. Otherwise it could add the words of a message that is just being deleted.
+    /// Locks the index for the rest of the transaction and returns the ID up to which messages are indexed.
+    ///
+    /// The lock prevents a message from being indexed while it is being deleted.
     pub(super) async fn lock_words(&mut self) -> Result<i64, StorageError> {
         const POSITION: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'message_words'");
         let row = self.row(POSITION, args![]).await?;
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Deletes the words of a message from the index.
+    /// Removes a message from the search index.
     pub(crate) async fn forget_words(&mut self, id: LogId) -> Result<(), StorageError> {
         self.lock_words().await?;
         self.execute(FORGET, args![id]).await.map(|_| ())
     }
 
-    /// Deletes the words of an owner's archived messages up to this one from the index. The messages are still there.
+    /// Removes an owner's archived messages up to and including `last` from the search index. The rows must still
+    /// exist.
     pub(super) async fn forget_words_up_to(&mut self, owner: LogOwner, last: LogId) -> Result<(), StorageError> {
         let (kind, number) = owner.columns();
         self.lock_words().await?;
         self.execute(FORGET_UP_TO, args![kind, number, last]).await.map(|_| ())
     }
 
-    /// Deletes the words of messages that expire until this time from the index. The messages are still there.
+    /// Removes messages that expire by `until` from the search index. The rows must still exist.
     pub(super) async fn forget_expired_words(&mut self, until: i64) -> Result<(), StorageError> {
         self.lock_words().await?;
         self.execute(FORGET_EXPIRED, args![until]).await.map(|_| ())
     }
 }
 
-/// Content of the index for a message. Each word begins with the owner, so a search reads nothing of other archives.
+/// Builds a message's index entry. Each word is prefixed with the owner so that searches never read other archives.
 fn indexed_words(kind: i64, number: i64, text: &str) -> String {
     let (owner, words) = (owner_prefix(kind, number), split_words(text));
     let words = words.iter().take(WORDS_MAX).map(|word| encode(&owner, word));
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Beginning of all words of an owner.
+/// Returns the prefix that scopes indexed words to one owner.
 fn owner_prefix(kind: i64, number: i64) -> String {
     format!("o{kind}_{number}_")
 }
 
-/// Whether a searched word also finds longer ones that begin with it.
+/// Returns whether a search term is long enough to match as a prefix.
 fn finds_longer(word: &str) -> bool {
     word.chars().count() >= PREFIX_CHARS_MIN
 }
 
-/// Different words of a text, in lower case. Chinese and Japanese have no spaces, so each character is a word.
+/// Splits `text` into distinct lowercase words. Chinese and Japanese are written without spaces, so each of their
+/// characters counts as a word.
 fn split_words(text: &str) -> BTreeSet<String> {
     let mut words = BTreeSet::new();
     for part in text.split(|character: char| !character.is_alphanumeric()) {
@@ -279,15 +281,16 @@ fn split_words(text: &str) -> BTreeSet<String> {
     words
 }
 
-/// Whether a character is a word of its own: Chinese characters, Hiragana and Katakana.
+/// Returns whether a character counts as a word by itself (Han, Hiragana and Katakana).
 fn is_word(character: char) -> bool {
     let is_common = matches!(character, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}');
     is_common || matches!(character, '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
 
-/// Writes a word with letters, digits and underscores of ASCII, after its owner. The beginning of a word becomes the
-/// beginning of the result. The owner makes it longer than a database's minimum, and different from words that it
-/// ignores.
+/// Encodes a word as ASCII alphanumerics and underscores, appended to the `owner` prefix.
+///
+/// The encoding preserves prefixes. Adding the owner also keeps the result above the database's minimum word length and
+/// off its stopword list.
 fn encode(owner: &str, word: &str) -> String {
     let mut encoded = owner.to_owned();
     for character in word.chars() {
@@ -301,7 +304,7 @@ fn encode(owner: &str, word: &str) -> String {
     encoded
 }
 
-/// Selects the next archived messages of accounts and rooms that are not in the index, whose column `$id` has their IDs.
+/// Selects the next unindexed messages in account and room archives. `$id` is the index table's ID column.
 macro_rules! next {
     ($id:literal) => {
         concat!(
@@ -314,13 +317,13 @@ macro_rules! next {
 }
 use next;
 
-/// Deletes the words of all messages `m` that match.
+/// Removes the messages that match `$condition` from the index. The message table is aliased as `m`.
 macro_rules! forget_matching {
     ($condition:literal) => {
         Sql::of_each(
-            forget_in!("rowid", $condition),
-            forget_in!("id", $condition),
-            // For `IN (SELECT …)` MySQL would read the words of all messages.
+            unindex_in!("rowid", $condition),
+            unindex_in!("id", $condition),
+            // With `IN (SELECT …)`, MySQL would scan the entire index table.
             concat!(
                 "DELETE w FROM message_words w JOIN message_log m ON m.id = w.id WHERE ",
                 $condition
@@ -330,7 +333,7 @@ macro_rules! forget_matching {
 }
 use forget_matching;
 
-macro_rules! forget_in {
+macro_rules! unindex_in {
     ($id:literal, $condition:literal) => {
         concat!(
             "DELETE FROM message_words WHERE ",
@@ -341,9 +344,9 @@ macro_rules! forget_in {
         )
     };
 }
-use forget_in;
+use unindex_in;
 
-/// Selects the messages with certain words. Each database gets these before other conditions.
+/// Builds the search query. On every database, the full-text match is evaluated before the other conditions.
 macro_rules! search {
     ($with:literal, $from:literal, $id:literal, $condition:literal, $order:literal) => {
         concat!(
@@ -371,7 +374,7 @@ use search;
 
 macro_rules! search_sqlite {
     ($order:literal) => {
-        // CROSS: the search comes first.
+        // `CROSS JOIN` forces SQLite to evaluate the full-text match first.
         search!(
             "",
             "message_words w CROSS JOIN message_log m ON m.id = w.rowid",
@@ -385,8 +388,8 @@ use search_sqlite;
 
 macro_rules! search_postgres {
     ($order:literal) => {
-        // MATERIALIZED: the search comes first. PostgreSQL expects many messages with any word, and would read the
-        // archive from its end until it has a page.
+        // `MATERIALIZED` forces the full-text match to run first. Otherwise PostgreSQL assumes that every word is
+        // common and scans the archive from one end until it fills a page.
         search!(
             "WITH w AS MATERIALIZED (SELECT id FROM message_words WHERE words @@ CAST(? AS tsquery)) ",
             "w JOIN message_log m ON m.id = w.id",

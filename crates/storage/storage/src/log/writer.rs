@@ -1,4 +1,4 @@
-//! The writer: the only task that writes to the log.
+//! The log writer task, which drains the queue into group commits and retries while the database is unavailable.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,10 +12,9 @@ use super::statements::Statements;
 use crate::StorageError;
 use crate::db::Db;
 
-/// Maximum number of immediate retries after conflicts with other transactions. Then the database counts as
-/// unavailable.
+/// Maximum number of immediate retries after transaction conflicts, before the database is treated as unavailable.
 const COLLISION_RETRIES: usize = 10;
-/// First and longest delay between attempts while the database is unavailable.
+/// Initial and maximum backoff while the database is unavailable.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// Writes batches until the queue is closed and empty.
@@ -27,7 +26,7 @@ pub(super) async fn run(db: Db, queue: Arc<Queue>) {
     while let Some(batch) = writer.queue.next_batch().await {
         writer.write(batch).await;
     }
-    // With SQLite, it has used the connection of all other writers.
+    // On SQLite, the connection is shared with all other writers and must stay open.
     if db.kind().is_shared() {
         db.close().await;
     }
@@ -48,6 +47,7 @@ impl Writer {
             self.release(&unneeded, &Ok(()));
             batch.published.add_waiting(unneeded);
         }
+
         let mut events_written = 0;
         while let Some(count) = first_commit(batch.appends.rows()) {
             let appends = batch.appends.split_to(count);
@@ -62,7 +62,9 @@ impl Writer {
             };
             self.commit_before(part, &mut batch).await;
         }
-        // PostgreSQL sorts them for each row that another server has changed meanwhile. Sorted ones cost least.
+
+        // PostgreSQL re-sorts the acks for every row that a peer changed concurrently, which is cheapest if they are
+        // presorted.
         batch.notes.acknowledged.sort_unstable_by_key(|(_, id)| *id);
         while let Some(part) = batch.split_off_acknowledgements() {
             self.commit_before(part, &mut batch).await;
@@ -72,15 +74,16 @@ impl Writer {
         {
             self.commit_before(messages, &mut batch).await;
         }
+
         if batch.has_only_flushes() {
             self.finish(batch, &Ok(()));
         } else {
-            // `commit` has reported the result.
+            // `commit` has already reported the result.
             let _ = self.commit(batch).await;
         }
     }
 
-    /// Commits a part of a batch. If the database is unavailable, the flushes of the rest fail at once.
+    /// Commits one part of a batch. If the database is unavailable, immediately fails the flushes in `rest`.
     async fn commit_before(&mut self, part: Batch, rest: &mut Batch) {
         if let Err(error) = self.commit(part).await {
             for flush in rest.flushes.drain(..) {
@@ -89,8 +92,8 @@ impl Writer {
         }
     }
 
-    /// Commits a batch. If the database refuses it as a whole, its rows are written one by one. Returns an error if the
-    /// database is unavailable and the queue is closed.
+    /// Commits a batch, falling back to row-by-row writes if the database rejects it. Fails only if the database is
+    /// unavailable and the queue is closed.
     async fn commit(&mut self, mut batch: Batch) -> Result<(), StorageError> {
         let result = self.persist(&mut batch).await;
         match result {
@@ -105,10 +108,11 @@ impl Writer {
         }
     }
 
-    /// Writes the rows of a refused batch one by one, so that only the bad ones fail. A row may be in the log already,
-    /// if the connection was lost after an earlier commit. That is a success.
+    /// Writes the rows of a rejected batch individually, so that only the offending rows fail.
+    ///
+    /// A row may already be stored if the connection was lost after an earlier commit; this counts as success.
     async fn commit_one_by_one(&mut self, mut batch: Batch, error: &StorageError) {
-        warn!(rows = batch.appends.rows().len(), %error, "the database refused messages; writing them one by one");
+        warn!(rows = batch.appends.rows().len(), %error, "database rejected a message batch; writing messages individually");
         let mut events = Batch {
             published: std::mem::take(&mut batch.published),
             ..Batch::default()
@@ -116,9 +120,10 @@ impl Writer {
         let result = self.persist(&mut events).await;
         if let Err(error) = &result {
             base::metrics::EVENTS_DROPPED.add(events.published.events.len() as u64);
-            error!(target: "events", %error, "the database refused events; they are lost");
+            error!(target: "events", %error, "database rejected events; dropping them");
         }
         self.finish(events, &result);
+
         while !batch.appends.is_empty() {
             let mut one = Batch {
                 appends: batch.appends.split_to(1),
@@ -127,13 +132,14 @@ impl Writer {
             let result = self.persist(&mut one).await;
             self.finish(one, &result);
         }
+
         if let Err(error) = self.persist(&mut batch).await {
-            error!(%error, "could not write acknowledgements; their messages will be delivered again");
+            error!(%error, "failed to write acks; the affected messages will be redelivered");
         }
         self.finish(batch, &Ok(()));
     }
 
-    /// Writes a batch. Retries while the database is unavailable, until the queue is closed.
+    /// Writes a batch, retrying with exponential backoff while the database is unavailable and the queue is open.
     async fn persist(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
         let (mut delay, mut collisions) = (RETRY_DELAYS.0, 0);
         loop {
@@ -165,7 +171,7 @@ impl Writer {
         }
     }
 
-    /// Reports the result to all callers that wait for a batch.
+    /// Releases a batch's queue capacity and reports the result to all waiting callers.
     fn finish(&self, batch: Batch, result: &Result<(), StorageError>) {
         let Published { events, callbacks } = batch.published;
         self.queue.release(0, bytes_of(&events));
@@ -193,7 +199,7 @@ impl Writer {
     }
 }
 
-/// Number of rows in the first of several commits. `None` if one commit is enough.
+/// Returns how many of `rows` fit in the first commit, or `None` if they all do.
 fn first_commit(rows: &[StoredMessage]) -> Option<usize> {
     let mut bytes = 0;
     let is_beyond = |(index, row): (usize, &StoredMessage)| {

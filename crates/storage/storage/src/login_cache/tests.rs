@@ -21,7 +21,7 @@ fn login(account: i64) -> Arc<Login> {
     })
 }
 
-/// Caches an account as if it was just read from the database.
+/// Caches an account as if it had just been read from the database.
 fn insert(logins: &LoginCache, name: &str, account: i64) {
     logins.insert(logins.generation(), HOST, name, &login(account));
 }

@@ -1,54 +1,57 @@
-//! Reasons why this program cannot use the tables of a database.
+//! Schema compatibility errors.
 
 use i18n::{Text, Translatable, text};
 
-/// The tables do not fit this program. Its message says why, and what to do. The database is unchanged.
+/// The database schema is incompatible with this binary.
+///
+/// The message explains the cause and the remedy. The database has not been modified.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SchemaError {
-    /// A newer program has changed the tables so that this one cannot use them.
+    /// A newer release has made incompatible schema changes.
     TooNew {
         /// Schema version of the database.
         found: i64,
-        /// The oldest release that can use it.
+        /// The oldest release that supports this schema.
         release: String,
     },
-    /// This program can use the newer tables, but a backup by it would lack their new parts.
+    /// This binary can use the newer schema, but its backups would omit the new tables and columns.
     TooNewForBackup {
         /// Schema version of the database.
         found: i64,
     },
-    /// The database got another text of this migration than the program has.
+    /// An applied migration's checksum differs from that of the copy in this binary.
     Edited {
-        /// Number of the migration.
+        /// Version of the mismatched migration.
         version: i64,
     },
-    /// A development version made the tables, at a time when migrations were still edited.
+    /// The schema was created by a development build that predates immutable migrations.
     Unreleased {
-        /// A table that differs.
+        /// A table that differs from the released schema.
         table: String,
     },
-    /// The database has no schema version, but a table with a name that Hearth needs.
+    /// The database has no schema version, but contains a table whose name conflicts with one of Hearth's.
     Foreign {
-        /// Name of the table.
+        /// The conflicting table.
         table: String,
     },
-    /// A 0.1.0 server is using the database.
+    /// A 0.1.0 node is using the database.
     NeedsOfflineUpgrade {
-        /// Name of the server.
+        /// Name of the node.
         server: String,
     },
-    /// A 0.1.0 server is registered but silent. It may have crashed, or be suspended or partitioned.
+    /// A 0.1.0 node is registered but has stopped sending heartbeats. It may have crashed, or be suspended or
+    /// partitioned.
     UnconfirmedShutdown {
-        /// Name of the server.
+        /// Name of the node.
         server: String,
-        /// Its ID in the server registry.
+        /// The node's ID in the registry.
         id: i64,
     },
-    /// A running server could not use the tables after the missing migrations.
+    /// The pending migrations would break a running node.
     OldServerRuns {
-        /// Name of the server.
+        /// Name of the node.
         server: String,
-        /// The oldest release that can use the new tables.
+        /// The oldest release that supports the new schema.
         release: &'static str,
     },
 }
@@ -57,17 +60,17 @@ impl Translatable for SchemaError {
     fn text(&self) -> Text {
         match self {
             Self::TooNew { found, release } => text!(
-                "a newer version of Hearth has upgraded the database to schema version {found}, which this program \
-                 cannot use. Run Hearth {release} or newer, or restore the backup from before the upgrade into an empty \
+                "a newer version of Hearth has upgraded the database to schema version {found}, which this version \
+                 does not support. Run Hearth {release} or newer, or restore a pre-upgrade backup into an empty \
                  database"
             ),
             Self::TooNewForBackup { found } => text!(
-                "a newer version of Hearth has upgraded the database to schema version {found}, so a backup by this \
-                 program would be incomplete. Make the backup on a server with the newer version"
+                "a newer version of Hearth has upgraded the database to schema version {found}, so a backup \
+                 created by this version would be incomplete. Create the backup on a node running the newer version"
             ),
             Self::Edited { version } => text!(
-                "the checksum of migration {version} differs between this program and the database, so one of them \
-                 comes from modified source code. Run the program that created the database, or restore a backup \
+                "the checksum of migration {version} differs between this binary and the database, so one of them \
+                 comes from modified source code. Run the binary that created the database, or restore a backup \
                  into an empty database"
             ),
             Self::Unreleased { table } => text!(
@@ -76,20 +79,22 @@ impl Translatable for SchemaError {
                  import them into an empty database"
             ),
             Self::Foreign { table } => text!(
-                "the database has a table {table} that Hearth did not make. Set database.url to an empty database"
+                "the database contains a table named {table} that Hearth did not create. Set database.url to an \
+                 empty database"
             ),
             Self::NeedsOfflineUpgrade { server } => text!(
-                "the server {server} runs Hearth 0.1.0 on this database, or did so a few seconds ago. This version \
-                 needs an offline upgrade: stop all 0.1.0 servers, install the new version on each, then start them"
+                "node {server} is running Hearth 0.1.0 on this database, or was until a few seconds ago. This \
+                 version requires an offline upgrade: stop all 0.1.0 nodes, install the new version on each, then \
+                 start them"
             ),
             Self::UnconfirmedShutdown { server, id } => text!(
-                "the server {server} did not shut down cleanly and may still be running Hearth 0.1.0. This version \
-                 needs an offline upgrade: stop all 0.1.0 servers. Once you are sure that this one has exited, run \
-                 this SQL statement: DELETE FROM cluster_node WHERE id = {id}"
+                "node {server} did not shut down cleanly and may still be running Hearth 0.1.0. This version \
+                 requires an offline upgrade: stop all 0.1.0 nodes. Once you are sure that this one has exited, \
+                 run this SQL statement: DELETE FROM cluster_node WHERE id = {id}"
             ),
             Self::OldServerRuns { server, release } => text!(
-                "the server {server} uses this database, or did so a few seconds ago, and could not use it after the \
-                 upgrade. Stop all servers first, or upgrade all of them to Hearth {release} first"
+                "node {server} is using this database, or was until a few seconds ago, and does not support the \
+                 upgraded schema. First stop all nodes, or upgrade them all to Hearth {release}"
             ),
         }
     }

@@ -1,7 +1,7 @@
-//! The migrations that this program contains.
+//! The migrations embedded in this binary.
 //!
-//! To change the tables, add a file for each kind of database, its lines in `migrations/SHA256SUMS`, and an entry here.
-//! `migrations/README.md` has the rules.
+//! To change the schema, add one file per supported database, their checksums to `migrations/SHA256SUMS`, and an entry
+//! here. See `migrations/README.md` for the rules.
 
 use sha2::{Digest as _, Sha256};
 
@@ -11,21 +11,21 @@ use crate::DatabaseKind;
 pub(super) struct Migration {
     pub(super) version: i64,
     pub(super) name: &'static str,
-    /// The oldest program that can use the tables after this migration.
+    /// The oldest release that is compatible with the resulting schema.
     pub(super) needs: Program,
     pub(super) sqlite: &'static str,
     pub(super) postgres: &'static str,
     pub(super) mysql: &'static str,
 }
 
-/// A version of Hearth.
+/// A Hearth release and the schema versions it supports.
 #[derive(Clone, Copy)]
 pub(super) struct Program {
     /// Name of the release, for error messages.
     pub(super) release: &'static str,
-    /// Its newest migration.
+    /// The latest migration included in the release.
     pub(super) schema_version: i64,
-    /// The oldest schema version whose backups can be restored directly into its tables.
+    /// The oldest schema version whose backups can be restored directly into this release's schema.
     pub(super) oldest_backup: i64,
 }
 
@@ -44,11 +44,11 @@ const HEARTH_0_2_0: Program = Program {
 };
 
 macro_rules! migration {
-    ($version:literal, $name:literal, $file:literal, needs $program:expr) => {
+    ($version:literal, $name:literal, $file:literal, needs $release:expr) => {
         Migration {
             version: $version,
             name: $name,
-            needs: $program,
+            needs: $release,
             sqlite: include_str!(concat!("../../../../../migrations/sqlite/", $file)),
             postgres: include_str!(concat!("../../../../../migrations/postgres/", $file)),
             mysql: include_str!(concat!("../../../../../migrations/mysql/", $file)),
@@ -56,7 +56,7 @@ macro_rules! migration {
     };
 }
 
-/// All migrations, in their order.
+/// All migrations, in version order.
 pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(1, "first tables", "0001_first_tables.sql", needs HEARTH_0_1_0),
     migration!(2, "granted affiliations", "0002_granted_affiliations.sql", needs HEARTH_0_1_0),
@@ -97,19 +97,19 @@ impl Migration {
         }
     }
 
-    /// SHA-256 of the file, as `sha256sum` prints it.
+    /// Returns the SHA-256 of the migration file, in `sha256sum` format.
     pub(super) fn checksum(&self, kind: DatabaseKind) -> String {
         let digest = Sha256::digest(self.sql(kind));
         digest.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
-/// The version of the tables after all of these migrations.
+/// Returns the schema version that results from applying all of `migrations`.
 pub(super) fn newest(migrations: &[Migration]) -> i64 {
     migrations.last().map_or(0, |migration| migration.version)
 }
 
-/// The migrations up to this version.
+/// Returns the migrations up to and including `version`.
 pub(super) fn until(migrations: &[Migration], version: i64) -> &[Migration] {
     &migrations[..migrations.partition_point(|migration| migration.version <= version)]
 }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(
             found,
             include_str!("../../../../../migrations/SHA256SUMS"),
-            "databases record these checksums: never edit a migration, add the next one and its lines"
+            "databases record these checksums, so never edit a migration; add a new one along with its checksums"
         );
     }
 

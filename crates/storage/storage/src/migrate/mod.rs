@@ -1,12 +1,12 @@
-//! Schema migrations. They run at startup, one process at a time.
+//! Schema migrations, applied at startup by one process at a time.
 //!
-//! Migrations are numbered files that are compiled into the program (`list`). One that has landed is never edited. During
-//! a rolling upgrade, two versions of the program use the tables at the same time, so changes are split (expand → move →
-//! contract). The database records the oldest program that can use it (`schema`).
+//! Migrations are numbered files embedded in the binary (`list`) and are never edited once merged. Two releases share
+//! the database during a rolling upgrade, so schema changes are split into phases (expand → move → contract). The
+//! database records the oldest release that can use it (`schema`).
 //!
-//! 0.1.0 must not share a database with this version. If it runs first, its heartbeat stops our start. If it starts
-//! second, its own schema check rejects migration 28. If both start at once, that migration's constraint on the server
-//! registry lets only one of them proceed.
+//! Invariant: 0.1.0 never shares a database with this version. If 0.1.0 starts first, its heartbeat blocks our startup.
+//! If it starts second, its own schema check rejects migration 28. If both start concurrently, that migration's
+//! constraint on the node registry lets only one proceed.
 
 mod error;
 mod list;
@@ -26,62 +26,61 @@ use self::schema::Schema;
 use crate::db::{Access, Db, LongTransaction, Sql, args, timed};
 use crate::{DatabaseKind, Options, StorageError};
 
-/// Timeout for another process to finish its migration, in seconds. The own migration may take any time.
+/// How long to wait for another process to finish migrating. This process's own migrations have no time limit.
 const LOCK_TIMEOUT_SECS: u64 = 120;
-/// First and longest pause before a migration tries again to lock a table.
+/// Initial and maximum backoff when a migration fails to lock a table.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// Number of the advisory lock: "hearth" in ASCII, so that no other program uses it in the same database.
+/// Advisory lock key: "hearth" in ASCII, to avoid collisions with other applications in the same database.
 const POSTGRES_LOCK: i64 = 0x6865_6172_7468;
-/// Time since its last heartbeat after which a server counts as stopped, in milliseconds. Servers send one every two
-/// seconds.
+/// Heartbeat age at which a node is considered stopped. Nodes send a heartbeat every two seconds.
 const STOPPED_AFTER_MILLIS: i64 = 10_000;
 
-/// Version of a database's tables.
+/// A database's schema version and writability.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
-    /// The version of the tables; 0 if there are none.
+    /// The current schema version, or 0 if no migration has been applied.
     pub found: i64,
-    /// The newest version that this program has. The next start migrates to it.
+    /// The latest version this binary supports. The next startup migrates to it.
     pub known: i64,
-    /// The database's error message if its tables cannot be written.
+    /// The database's error message if it is not writable.
     pub write_error: Option<String>,
 }
 
 /// An applied migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The migration's number.
+    /// The schema version that the migration produced.
     pub version: i64,
     /// Short description.
     pub name: &'static str,
-    /// Time at which it was applied.
+    /// When the migration was applied.
     pub at: Timestamp,
 }
 
-/// Applies the missing migrations. Fails with a [`SchemaError`] if the tables do not fit this program.
+/// Applies all pending migrations. Fails with a [`SchemaError`] if the schema is incompatible with this binary.
 pub(crate) async fn run(db: &Db, now: Timestamp) -> Result<(), StorageError> {
     apply(db, MIGRATIONS, now).await
 }
 
-/// Applies the missing migrations up to this version, for a restore of older tables.
+/// Applies pending migrations up to `version`, in preparation for restoring an older backup.
 pub(crate) async fn run_until(db: &Db, version: i64, now: Timestamp) -> Result<(), StorageError> {
     apply(db, until(MIGRATIONS, version), now).await
 }
 
-/// The newest schema version that this program knows.
+/// Returns the latest schema version this binary supports.
 pub(crate) fn newest_version() -> i64 {
     newest(MIGRATIONS)
 }
 
-/// Whether tables of the version `found` take rows of an older `version`.
+/// Returns whether rows from the older schema `version` can be restored directly into schema version `found`.
 pub(crate) fn takes_rows_of(found: i64, version: i64) -> bool {
     let mut applied = until(MIGRATIONS, found).iter();
     found <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= version)
 }
 
-/// The backfill sections of the migrations after `version` up to `found`. Rows that are restored into newer tables have
-/// missed them.
+/// Returns the backfill sections of the migrations after `version`, up to and including `found`. They must be rerun for
+/// rows restored into the newer schema.
 pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'static str> {
     let missed = until(MIGRATIONS, found)
         .iter()
@@ -91,13 +90,14 @@ pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'s
         .collect()
 }
 
-/// Reads the version and tests for write access. Changes nothing. Fails like [`run`] if the tables do not fit.
+/// Reads the schema version and checks write access without modifying anything. Like [`run`], fails if the schema is
+/// incompatible.
 pub(crate) async fn inspect(db: &Db) -> Result<Inspection, StorageError> {
     inspect_for(db, MIGRATIONS).await
 }
 
 async fn inspect_for(db: &Db, migrations: &[Migration]) -> Result<Inspection, StorageError> {
-    // Fails on a standby, and for a user with read access only.
+    // Fails on a standby or for a read-only user.
     const WRITE_NOTHING: &str = "UPDATE schema_versions SET applied_at = applied_at WHERE 1 = 0";
     let mut tx = LongTransaction::on_pool(db, Access::Read).await?;
     let schema = Schema::read(&mut tx, db.kind()).await?;
@@ -131,8 +131,8 @@ pub(crate) async fn applied(db: &Db) -> Result<Vec<Applied>, StorageError> {
         .collect()
 }
 
-/// Creates an empty database in memory with the tables of this version. All kinds of database have the same tables and
-/// columns, so this one describes them all.
+/// Creates an empty in-memory database at the given schema version. All supported databases have the same tables and
+/// columns, so it serves as a reference for any of them.
 pub(crate) async fn empty(version: i64) -> Result<Db, StorageError> {
     in_memory(until(MIGRATIONS, version)).await
 }
@@ -147,10 +147,10 @@ async fn in_memory(migrations: &[Migration]) -> Result<Db, StorageError> {
     Ok(db)
 }
 
-/// The name of a server that uses the database, or did so a few seconds ago.
+/// Returns the name of a node that has used the database within the last few seconds, if any.
 pub(crate) async fn running_server(db: &Db) -> Result<Option<String>, StorageError> {
     const RUNNING: Sql = timed!("SELECT name FROM cluster_node WHERE heartbeat_at > " now " - ? ORDER BY id LIMIT 1");
-    // Only one server can use SQLite, and it locks its data directory.
+    // SQLite is used by a single node, which locks its data directory.
     if db.kind() == DatabaseKind::Sqlite {
         return Ok(None);
     }
@@ -158,13 +158,14 @@ pub(crate) async fn running_server(db: &Db) -> Result<Option<String>, StorageErr
     row.map(|row| row.text(0)).transpose()
 }
 
-/// Keeps other processes from starting a server on the database until the transaction ends; with MySQL, until its
-/// connection ends. Each start looks for missing migrations first, and waits for this lock.
+/// Acquires the migration lock, which is held until the transaction ends (on MySQL, until the connection closes).
+///
+/// This also keeps other nodes from starting, because each takes the lock to check for pending migrations.
 pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<(), StorageError> {
     let lock = match kind {
-        // A transaction that writes excludes all other writers.
+        // A write transaction already excludes all other writers.
         DatabaseKind::Sqlite => return Ok(()),
-        // A lock that ends with the transaction also works through connection poolers.
+        // A transaction-scoped lock also works through connection poolers.
         DatabaseKind::Postgres => format!("SELECT COUNT(*) FROM pg_advisory_xact_lock({POSTGRES_LOCK})"),
         // MySQL limits lock names to 64 characters.
         DatabaseKind::Mysql => {
@@ -182,14 +183,16 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
     }
 }
 
-/// Tries until it gets the locks of the tables. A backup may read one for an hour, and the queries of running servers
-/// queue behind a migration that waits for it. So each attempt waits only briefly.
+/// Applies pending migrations, retrying with backoff until the table locks are available.
+///
+/// Each attempt waits only briefly, because a backup may hold a table for an hour, and queries from running nodes queue
+/// up behind a blocked migration.
 async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
     let mut pause = FIRST_PAUSE;
     loop {
         match try_apply(db, migrations, now).await {
             Err(error) if error.is_lock_timeout() || error.is_collision() => {
-                warn!(%error, ?pause, "a migration needs a table that is in use, perhaps by a backup; retrying");
+                warn!(%error, ?pause, "migration is blocked by a table lock, possibly held by a backup; retrying");
             }
             result => return result,
         }
@@ -198,8 +201,8 @@ async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), 
     }
 }
 
-/// Runs in one transaction. MySQL has none for schema changes: there, all statements can run again after an interrupted
-/// migration.
+/// Applies pending migrations in a single transaction. MySQL has no transactional DDL, so its statements are idempotent
+/// and can be rerun after an interruption.
 async fn try_apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
     let mut tx = LongTransaction::on_pool(db, Access::Write).await?;
     exclude_starts(&mut tx, db.kind()).await?;
@@ -231,16 +234,18 @@ async fn apply_locked(
     {
         return Err(SchemaError::OldServerRuns { server, release }.into());
     }
+
     schema.prepare(tx, migrations).await?;
-    // Two seconds, because PostgreSQL stops an autovacuum that is in the way after one.
+    // Wait two seconds, because PostgreSQL cancels a conflicting autovacuum after one.
     let timeouts = match db.kind() {
         DatabaseKind::Sqlite => None,
         DatabaseKind::Postgres => Some("SET LOCAL lock_timeout = '2s'"),
         DatabaseKind::Mysql => Some("SET SESSION lock_wait_timeout = 2"),
     };
-    if let Some(timeouts) = timeouts.filter(|_| !missing.is_empty()) {
+    if !missing.is_empty() && let Some(timeouts) = timeouts {
         tx.execute_script(timeouts).await?;
     }
+
     for migration in missing {
         let Migration { version, name, .. } = *migration;
         info!(version, name, "applying a database migration");
@@ -250,12 +255,13 @@ async fn apply_locked(
     Ok(())
 }
 
-/// Fails if a 0.1.0 server may still be alive. With or without clustering, it stays registered until a clean shutdown.
+/// Fails if a 0.1.0 node may still be alive. Clustered or not, such a node stays registered until it shuts down
+/// cleanly.
 ///
-/// An expired heartbeat proves nothing: a suspended or partitioned 0.1.0 resumes serving even if the database rejects
-/// its heartbeats. SQLite relies on the data directory lock instead, so a crash needs no manual cleanup there.
+/// An expired heartbeat proves nothing: a suspended or partitioned 0.1.0 node resumes serving even if the database
+/// rejects its heartbeats. SQLite relies on the data directory lock instead, so a crash needs no manual cleanup there.
 async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<(), StorageError> {
-    // ABS: a crashed server's heartbeat lies in the future once the clock has been set back.
+    // `ABS`, because a crashed node's heartbeat is in the future if the clock has since been set back.
     const LATEST: Sql = timed!("SELECT name, ABS(" now " - heartbeat_at) AS silent_millis, id FROM cluster_node \
                                 WHERE version LIKE '0.1.0%' ORDER BY silent_millis LIMIT 1");
     let rows: Vec<_> = tx.stream(LATEST.text(kind)).try_collect().await?;
@@ -272,9 +278,10 @@ async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) 
     Ok(())
 }
 
-/// The release that the missing migrations need, if programs that know only the present tables are too old for them.
+/// Returns the minimum release required by the `missing` migrations, if applying them would break binaries that know
+/// only the `present` schema version.
 fn release_beyond(missing: &[Migration], present: i64) -> Option<&'static str> {
     let needs = missing.iter().map(|migration| migration.needs);
-    let needs = needs.max_by_key(|program| program.schema_version)?;
+    let needs = needs.max_by_key(|release| release.schema_version)?;
     (present > 0 && needs.schema_version > present).then_some(needs.release)
 }

@@ -1,8 +1,8 @@
-//! What a database says about its tables, and whether this program can use them.
+//! Schema metadata and compatibility checks.
 //!
-//! `schema_versions` has a row for each applied migration. `schema_checksums` has its checksum, and the oldest program
-//! that can use the tables. These are two tables because the programs from before the checksums must still start during
-//! a rolling upgrade. Neither table can change with a migration: every version reads them.
+//! `schema_versions` has one row per applied migration, and `schema_checksums` records each migration's checksum and
+//! oldest compatible release. The tables are separate so that binaries that predate checksums can still start during a
+//! rolling upgrade. Migrations must never alter either table, because every release reads them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +22,13 @@ const CREATE: &str = "\
     CREATE TABLE IF NOT EXISTS schema_checksums (version bigint NOT NULL PRIMARY KEY, checksum varchar(64) NOT NULL, \
     needs_schema_version bigint NOT NULL, needs_release varchar(64) NOT NULL)";
 
-/// Names of the columns of each table.
+/// Column names by table.
 type Columns = BTreeMap<String, BTreeSet<String>>;
 
-/// The state of a database's tables.
+/// A snapshot of a database's schema and migration history.
 pub(super) struct Schema {
     kind: DatabaseKind,
-    /// The newest applied migration; 0 if there is none.
+    /// The latest applied migration, or 0 if there is none.
     pub(super) version: i64,
     checksums: BTreeMap<i64, Checksum>,
     columns: Columns,
@@ -42,7 +42,7 @@ struct Checksum {
 }
 
 impl Schema {
-    /// Reads the state. Changes nothing.
+    /// Reads the schema metadata without modifying the database.
     pub(super) async fn read(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Self, StorageError> {
         let mut schema = Self {
             kind,
@@ -67,7 +67,7 @@ impl Schema {
         self.columns.contains_key(name)
     }
 
-    /// Checks that a program with these migrations can use the tables, or can upgrade them.
+    /// Checks that a binary with these `migrations` can use or upgrade the schema.
     pub(super) async fn check(&self, migrations: &[Migration]) -> Result<(), StorageError> {
         let Some(last) = self.checksums.get(&self.version) else {
             return self.check_columns(migrations).await;
@@ -88,8 +88,10 @@ impl Schema {
         Ok(())
     }
 
-    /// Checks a database without checksums: its tables must be those of the first migration. A database without a
-    /// version may have some of them, because MySQL keeps the tables of an interrupted migration.
+    /// Checks that a database without checksums matches the first migration.
+    ///
+    /// An unversioned database may contain a subset of those tables, because MySQL does not roll back an interrupted
+    /// migration.
     async fn check_columns(&self, migrations: &[Migration]) -> Result<(), StorageError> {
         if self.version > 1 {
             return Err(SchemaError::Unreleased { table: VERSIONS.into() }.into());
@@ -109,7 +111,7 @@ impl Schema {
         }
     }
 
-    /// Creates the two tables, and gives a database from before the checksums the one that it lacks.
+    /// Creates the metadata tables, and backfills checksums in databases that predate them.
     pub(super) async fn prepare(&self, tx: &mut LongTransaction, migrations: &[Migration]) -> Result<(), StorageError> {
         if !self.columns.contains_key(CHECKSUMS) {
             tx.execute_script(CREATE).await?;
@@ -122,7 +124,7 @@ impl Schema {
         Ok(())
     }
 
-    /// Records an applied migration. The version comes last, because MySQL commits each statement by itself.
+    /// Records an applied migration. The version is written last because MySQL commits each statement separately.
     pub(super) async fn record(
         &self,
         tx: &mut LongTransaction,
@@ -185,14 +187,14 @@ async fn columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns
     Ok(columns)
 }
 
-/// The columns that these migrations make in every kind of database.
+/// Returns the columns that `migrations` create on every supported database.
 async fn expected_columns(migrations: &[Migration]) -> Result<Columns, StorageError> {
     let db = in_memory(migrations).await?;
     let mut tx = LongTransaction::on_pool(&db, Access::Read).await?;
     let mut columns = columns(&mut tx, DatabaseKind::Sqlite).await?;
     tx.commit().await?;
     db.close().await;
-    // Each kind of database has its own form of the full-text index.
+    // The full-text index tables differ between databases.
     columns.retain(|table, _| !table.starts_with("sqlite_") && !table.starts_with("message_words"));
     Ok(columns)
 }

@@ -1,11 +1,11 @@
-//! Programs of several versions on one database. The storage contract has the tests on all kinds of database.
+//! Tests of different releases sharing one database. The storage contract suite covers all supported databases.
 
 #![allow(clippy::unwrap_used)]
 
 use super::list::Program;
 use super::*;
 
-/// A program with so many migrations. The second expands the tables, the third moves data, the fourth contracts them.
+/// Simulates a release with the first `count` migrations: create, expand, move data, contract.
 fn program(count: usize) -> Vec<Migration> {
     let migration = |version, (release, schema_version), sqlite| Migration {
         version,
@@ -109,7 +109,7 @@ fn only_an_upgrade_that_skips_a_release_needs_stopped_servers() {
     }
 }
 
-/// 0.1.0 has the same schema check as this program, and the first 22 migrations.
+/// 0.1.0 uses the same schema check as this release, with only the first 22 migrations.
 #[tokio::test]
 async fn version_0_1_0_rejects_the_upgraded_schema_and_names_the_offline_upgrade() {
     let db = database().await;
@@ -119,5 +119,5 @@ async fn version_0_1_0_rejects_the_upgraded_schema_and_names_the_offline_upgrade
 
     let message = refusal(&db, released).await.to_string();
     assert!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
-    assert!(takes_rows_of(newest_version(), 22), "its backups can still be restored");
+    assert!(takes_rows_of(newest_version(), 22), "0.1.0 backups can still be restored");
 }

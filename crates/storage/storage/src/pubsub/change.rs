@@ -1,4 +1,4 @@
-//! Changes of nodes: everything that one request changes is one transaction.
+//! Writes to PubSub nodes. All changes made by one request share a transaction.
 
 use std::time::Duration;
 
@@ -10,52 +10,52 @@ use super::{NodeOwner, NodeOwnerId, NodeRelation, Pubsub, PubsubAffiliation, Pub
 use crate::StorageError;
 use crate::db::{MAX_JID_BYTES, Sql, Transaction, args, key};
 
-/// Maximum size of an owner's address, because of the maximum size of PostgreSQL's index entries.
+/// Maximum length of an owner's JID, constrained by PostgreSQL's limit on index entry size.
 const OWNER_BYTES_MAX: usize = 1600;
 
-/// A change of an owner's nodes. It is rolled back if it is dropped without [`PubsubChange::commit`].
+/// A transaction on one owner's PubSub nodes. Rolls back if dropped without [`PubsubChange::commit`].
 ///
-/// Changes of one account run one after another. Those of a service wait for each other at the same node only.
+/// Changes are serialized per account for PEP, but only per node for a service.
 pub struct PubsubChange {
     pub(super) tx: Transaction,
     pub(super) owner: NodeOwner,
     now: Timestamp,
 }
 
-/// Item to store.
+/// An item to publish.
 #[derive(Debug, Clone, Copy)]
 pub struct NewPubsubItem<'a> {
-    /// Id. An item with the same id is replaced.
+    /// Item ID. Replaces any existing item with the same ID.
     pub id: &'a str,
     /// Bare JID of the publisher.
     pub publisher: &'a str,
-    /// XML of the payload; empty if there is none.
+    /// Serialized payload; empty if there is none.
     pub payload: &'a [u8],
-    /// Lifetime; `None`: for ever.
+    /// Time until the item expires, or `None` if it never does.
     pub lifetime: Option<Duration>,
 }
 
-/// Space that the nodes of one creator take at one owner.
+/// Storage used by one creator's nodes within an account or service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PubsubUsage {
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: u64,
-    /// Items in them.
+    /// Total number of items.
     pub items: u64,
-    /// Bytes of the items' payloads.
+    /// Total payload size.
     pub bytes: u64,
 }
 
 impl Pubsub {
-    /// Starts a change of an owner's nodes. Nothing else should be waited for until it ends: it may hold the only
-    /// connection that can write.
+    /// Begins a transaction on an owner's nodes. Avoid awaiting anything else until it ends, since it may hold the only
+    /// write connection.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the owner's address is too long.
+    /// Returns [`StorageError::TooLarge`] if the owner's JID is too long.
     #[crate::boxed]
     pub async fn change(&self, owner: &NodeOwner) -> Result<PubsubChange, StorageError> {
         key(
-            StaticText("the address that has the nodes, in bytes,"),
+            StaticText("the PubSub owner JID, in bytes,"),
             &owner.jid,
             OWNER_BYTES_MAX,
         )?;
@@ -73,7 +73,7 @@ impl Pubsub {
 
 /// Nodes.
 impl PubsubChange {
-    /// Finds a node and locks it, with the relation of an entity to it.
+    /// Looks up and locks a node, returning it along with `entity`'s relation to it.
     #[crate::boxed]
     pub async fn node(&mut self, name: &str, entity: &str) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         let values = args![entity, entity, self.owner.jid.as_str(), name];
@@ -81,10 +81,10 @@ impl PubsubChange {
         row.map(|row| node::read_found(&row)).transpose()
     }
 
-    /// Creates a node; `None` if the owner has one of this name.
+    /// Creates a node. Returns `None` if the owner already has one with this name.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the name is too long.
+    /// Returns [`StorageError::TooLarge`] if the name is too long.
     #[crate::boxed]
     pub async fn create(
         &mut self,
@@ -95,7 +95,7 @@ impl PubsubChange {
     ) -> Result<Option<PubsubNode>, StorageError> {
         const ADD: &str = "INSERT INTO pubsub_nodes (owner, name, account_id, host_id, creator, parent_id, config, \
                            created_at, version, item_count, item_bytes) VALUES (?, ?, ?, ?, ?, ?, ?, ?, 1, 0, 0)";
-        // New nodes of a service are created one after another, so that no two have the same name.
+        // Serializes node creation on a service, to prevent duplicate names.
         const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
         node::check_name(name)?;
         let (account, host) = match self.owner.id {
@@ -108,17 +108,18 @@ impl PubsubChange {
         if self.node(name, creator).await?.is_some() {
             return Ok(None);
         }
+
         let parent = collection.map(|collection| collection.id);
         let owner = self.owner.jid.as_str();
         let values = args![owner, name, account, host, creator, parent, config, self.now];
         self.tx.execute(ADD, values).await?;
         let created = self.node(name, creator).await?;
         let (created, _) =
-            created.ok_or_else(|| StorageError::corrupt("a node is missing right after its creation"))?;
+            created.ok_or_else(|| StorageError::corrupt("PubSub node not found immediately after creation"))?;
         Ok(Some(created))
     }
 
-    /// Replaces the configuration and the collection of a node.
+    /// Replaces a node's configuration and parent collection.
     #[crate::boxed]
     pub async fn configure(
         &mut self,
@@ -131,7 +132,7 @@ impl PubsubChange {
         self.tx.execute(SET, args![config, parent, node.id]).await.map(|_| ())
     }
 
-    /// Sets the lifetime of all items of a node, counted from their publication; `None`: for ever.
+    /// Sets the lifetime of all of a node's items, measured from publication. `None` disables expiry.
     #[crate::boxed]
     pub async fn set_lifetime(&mut self, node: &PubsubNode, lifetime: Option<Duration>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE pubsub_items SET expires_at = published_at + ? WHERE node_id = ?";
@@ -146,14 +147,14 @@ impl PubsubChange {
         changed.map(|_| ())
     }
 
-    /// Deletes a node with its items, affiliations and subscriptions. Nodes in a collection stay.
+    /// Deletes a node with its items, affiliations and subscriptions. A collection's child nodes are kept.
     #[crate::boxed]
     pub async fn delete(&mut self, node: &PubsubNode) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM pubsub_nodes WHERE id = ?";
         self.tx.execute(DELETE, args![node.id]).await.map(|_| ())
     }
 
-    /// The collection that contains a node.
+    /// Returns the node's parent collection, if any.
     #[crate::boxed]
     pub async fn parent(&mut self, node: &PubsubNode) -> Result<Option<PubsubNode>, StorageError> {
         const PARENT: &str = concat!("SELECT ", node::columns!(), " FROM pubsub_nodes n WHERE n.id = ?");
@@ -162,7 +163,7 @@ impl PubsubChange {
         row.map(|row| PubsubNode::read(&row, 0)).transpose()
     }
 
-    /// Number of nodes in a collection.
+    /// Counts a collection's direct children.
     #[crate::boxed]
     pub async fn count_children(&mut self, collection: &PubsubNode) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM pubsub_nodes WHERE parent_id = ?";
@@ -170,7 +171,7 @@ impl PubsubChange {
         read_count(row.as_ref())
     }
 
-    /// Space that the nodes of one creator take at this owner.
+    /// Returns the storage used by this owner's nodes that were created by `creator`.
     #[crate::boxed]
     pub async fn usage(&mut self, creator: &str) -> Result<PubsubUsage, StorageError> {
         const USAGE: Sql = Sql::differing(
@@ -194,15 +195,15 @@ impl PubsubChange {
 
 /// Items.
 impl PubsubChange {
-    /// Stores an item as the newest one of the node.
+    /// Stores an item as the node's most recent.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the item's id is too long.
+    /// Returns [`StorageError::TooLarge`] if the item ID is too long.
     #[crate::boxed]
     pub async fn put(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, \
                            payload) VALUES (?, ?, ?, ?, ?, ?, ?)";
-        let id = key(StaticText("the id of the item, in bytes,"), item.id, MAX_JID_BYTES)?;
+        let id = key(StaticText("the item ID, in bytes,"), item.id, MAX_JID_BYTES)?;
         self.remove(node, id).await?;
         let size = i64::try_from(item.payload.len()).unwrap_or(i64::MAX);
         let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
@@ -211,7 +212,7 @@ impl PubsubChange {
         self.count(node, 1, size).await
     }
 
-    /// Removes an item. Returns whether there was one.
+    /// Removes an item. Returns whether it existed.
     #[crate::boxed]
     pub async fn remove(&mut self, node: &PubsubNode, id: &str) -> Result<bool, StorageError> {
         const SIZE: &str = "SELECT size FROM pubsub_items WHERE node_id = ? AND item_id = ?";
@@ -224,7 +225,7 @@ impl PubsubChange {
         Ok(true)
     }
 
-    /// Bare JID of the publisher of an item; `None` if there is no such item.
+    /// Returns the bare JID of an item's publisher, or `None` if the item does not exist.
     #[crate::boxed]
     pub async fn publisher(&mut self, node: &PubsubNode, id: &str) -> Result<Option<String>, StorageError> {
         const PUBLISHER: &str = "SELECT publisher FROM pubsub_items WHERE node_id = ? AND item_id = ?";
@@ -232,7 +233,7 @@ impl PubsubChange {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Removes the oldest items of a node that has more than `most`. Returns their ids, the newest first.
+    /// Trims a node to its newest `max_items` items. Returns the removed IDs, newest first.
     #[crate::boxed]
     pub async fn trim(&mut self, node: &PubsubNode, most: u32) -> Result<Vec<String>, StorageError> {
         const COUNT: &str = "SELECT item_count FROM pubsub_nodes WHERE id = ?";
@@ -240,16 +241,18 @@ impl PubsubChange {
             "SELECT item_id, size, ordinal FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?";
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND ordinal <= ?";
         let count = self.tx.row(COUNT, args![node.id]).await?;
-        // Only the surplus is read, because most nodes have none and some have very many items.
+        // Read only the excess items: most nodes have none, and some nodes are very large.
         let surplus = count.map_or(Ok(0), |row| row.int(0))? - i64::from(most);
         if surplus <= 0 {
             return Ok(Vec::new());
         }
+
         let oldest = self.tx.rows(OLDEST, args![node.id, surplus]).await?;
         let Some(last) = oldest.last() else {
             return Ok(Vec::new());
         };
         self.tx.execute(DELETE, args![node.id, last.int(2)?]).await?;
+
         let (mut ids, mut bytes) = (Vec::with_capacity(oldest.len()), 0);
         for row in oldest.iter().rev() {
             ids.push(row.text(0)?);
@@ -260,7 +263,7 @@ impl PubsubChange {
         Ok(ids)
     }
 
-    /// Removes all items of a node.
+    /// Removes all items from a node.
     #[crate::boxed]
     pub async fn purge(&mut self, node: &PubsubNode) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ?";
@@ -269,7 +272,7 @@ impl PubsubChange {
         self.tx.execute(RESET, args![node.id]).await.map(|_| ())
     }
 
-    /// Adds to the counters of a node.
+    /// Adjusts a node's item and byte counters by the given deltas.
     async fn count(&mut self, node: &PubsubNode, items: i64, bytes: i64) -> Result<(), StorageError> {
         const ADD: &str = "UPDATE pubsub_nodes SET item_count = item_count + ?, item_bytes = item_bytes + ? \
                            WHERE id = ?";
@@ -279,28 +282,28 @@ impl PubsubChange {
 
 /// Affiliations and subscriptions.
 impl PubsubChange {
-    /// The affiliations of a node.
+    /// Returns a node's affiliations, ordered by JID.
     #[crate::boxed]
     pub async fn affiliations(&mut self, node: &PubsubNode) -> Result<Vec<PubsubAffiliation>, StorageError> {
         let rows = self.tx.rows(AFFILIATIONS, args![node.id]).await?;
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
-    /// The subscriptions of a node.
+    /// Returns a node's subscriptions, ordered by JID.
     #[crate::boxed]
     pub async fn subscriptions(&mut self, node: &PubsubNode) -> Result<Vec<PubsubSubscription>, StorageError> {
         let rows = self.tx.rows(SUBSCRIPTIONS, args![node.id]).await?;
         rows.iter().map(PubsubSubscription::read).collect()
     }
 
-    /// Number of subscriptions to a node.
+    /// Counts a node's subscriptions, including pending ones.
     #[crate::boxed]
     pub async fn count_subscriptions(&mut self, node: &PubsubNode) -> Result<u64, StorageError> {
         let row = self.tx.row(SUBSCRIPTION_COUNT, args![node.id]).await?;
         read_count(row.as_ref())
     }
 
-    /// Number of subscriptions that one entity, given by its bare JID, has to a node.
+    /// Counts the subscriptions that `entity` (a bare JID) has to a node.
     #[crate::boxed]
     pub async fn count_subscriptions_of(&mut self, node: &PubsubNode, entity: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM pubsub_subscriptions WHERE subscriber = ? AND node_id = ?";
@@ -308,10 +311,10 @@ impl PubsubChange {
         read_count(row.as_ref())
     }
 
-    /// Sets the affiliation of an entity, given by its bare JID; `None` removes it.
+    /// Sets the affiliation of a bare JID, or removes it if `None`.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address is too long.
+    /// Returns [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
     pub async fn affiliate(
         &mut self,
@@ -322,7 +325,7 @@ impl PubsubChange {
         const ADD: &str = "INSERT INTO pubsub_affiliations (node_id, jid, affiliation) VALUES (?, ?, ?)";
         const CHANGED: &str = "UPDATE pubsub_nodes SET version = version + 1 WHERE id = ?";
         let jid = key(
-            StaticText("the address of an affiliation, in bytes,"),
+            StaticText("the affiliated JID, in bytes,"),
             jid,
             MAX_JID_BYTES,
         )?;
@@ -337,7 +340,7 @@ impl PubsubChange {
     /// Stores a subscription. `subscriber` is the bare JID of `subscription.jid`.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address is too long.
+    /// Returns [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
     pub async fn subscribe(
         &mut self,
@@ -348,7 +351,7 @@ impl PubsubChange {
         const ADD: &str = "INSERT INTO pubsub_subscriptions (node_id, jid, subscriber, state, options, created_at) \
                            VALUES (?, ?, ?, ?, ?, ?)";
         let jid = key(
-            StaticText("the address of the subscriber, in bytes,"),
+            StaticText("the subscriber JID, in bytes,"),
             &subscription.jid,
             MAX_JID_BYTES,
         )?;
@@ -358,14 +361,14 @@ impl PubsubChange {
         self.tx.execute(ADD, values).await.map(|_| ())
     }
 
-    /// Removes the subscription of this address. Returns whether there was one.
+    /// Removes a JID's subscription. Returns whether it existed.
     #[crate::boxed]
     pub async fn unsubscribe(&mut self, node: &PubsubNode, jid: &str) -> Result<bool, StorageError> {
         const DELETE: &str = "DELETE FROM pubsub_subscriptions WHERE node_id = ? AND jid = ?";
         Ok(self.tx.execute(DELETE, args![node.id, jid]).await? > 0)
     }
 
-    /// The subscription of this address.
+    /// Returns the subscription for exactly this JID, if any.
     #[crate::boxed]
     pub async fn subscription(
         &mut self,
@@ -379,9 +382,8 @@ impl PubsubChange {
     }
 }
 
-/// The end.
 impl PubsubChange {
-    /// Makes the change permanent.
+    /// Commits the transaction.
     #[crate::boxed]
     pub async fn commit(self) -> Result<(), StorageError> {
         self.tx.commit().await

@@ -1,4 +1,4 @@
-//! Deletion of expired items, and of what deleted accounts have at the nodes of others.
+//! Cleanup of expired PubSub items, and of references to deleted accounts in other owners' nodes.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use super::Pubsub;
 use crate::db::{Sql, Transaction, args};
 use crate::{AccountId, Cutoff, HostId, StorageError};
 
-/// Nodes that are read at a time.
+/// Number of PubSub nodes processed per batch.
 const STEP: i64 = 100;
-/// Pause between two steps, so that other writers do not wait long.
+/// Pause between batches, to let other writers proceed.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Pubsub {
-    /// Deletes expired items. Returns their number. Works in small steps, and may be cancelled between them.
+    /// Deletes expired items and returns the number deleted. Runs in small batches and can safely be canceled between
+    /// them.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const NODES: &str = "SELECT DISTINCT node_id FROM pubsub_items WHERE expires_at <= ? LIMIT ?";
@@ -46,7 +47,7 @@ impl Pubsub {
     }
 }
 
-/// Deletes a batch of the nodes of a host's service. Returns their number.
+/// Deletes up to `limit` nodes from a host's PubSub service and returns the number deleted.
 pub(crate) async fn delete_nodes(tx: &mut Transaction, host: HostId, limit: u32) -> Result<u64, StorageError> {
     const DELETE: Sql = Sql::differing(
         "DELETE FROM pubsub_nodes WHERE id IN (SELECT id FROM pubsub_nodes WHERE host_id = ? LIMIT ?)",
@@ -55,8 +56,8 @@ pub(crate) async fn delete_nodes(tx: &mut Transaction, host: HostId, limit: u32)
     tx.execute(DELETE, args![host.get(), i64::from(limit)]).await
 }
 
-/// Removes an account from the nodes of others, before its row is deleted. A new account of the same name must not
-/// inherit anything.
+/// Removes an account from other owners' nodes, so that a new account with the same name inherits nothing. Must be
+/// called before the account's row is deleted.
 pub(crate) async fn leave_nodes(tx: &mut Transaction, account: AccountId) -> Result<(), StorageError> {
     const ADDRESS: &str =
         "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
@@ -65,7 +66,8 @@ pub(crate) async fn leave_nodes(tx: &mut Transaction, account: AccountId) -> Res
         return Ok(());
     };
     let address = format!("{}@{}", row.text(0)?, row.text(1)?);
-    // Its contacts decide who may read some nodes of a service. The id keeps the space of each creator apart.
+    // The creator's roster controls access to some service nodes, so the JID must be replaced. Including the account ID
+    // keeps each creator's usage separate.
     let creator = format!("(deleted account {})", account.get());
     tx.execute(FORGET, args![creator.as_str(), address.as_str()]).await?;
     for sql in [

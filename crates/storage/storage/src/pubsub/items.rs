@@ -1,4 +1,4 @@
-//! Items of a node, in the order of their publication.
+//! Queries for a PubSub node's items, in publication order.
 
 use jiff::Timestamp;
 
@@ -9,15 +9,15 @@ use crate::db::{Row, Value, args};
 /// A published item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PubsubItem {
-    /// Position in the node; grows with each publication.
+    /// Position in the node. Increases with each publication.
     pub ordinal: i64,
-    /// Id, unique in the node.
+    /// Item ID, unique within the node.
     pub id: String,
     /// Bare JID of the publisher.
     pub publisher: String,
-    /// Time of the publication.
+    /// When the item was published.
     pub published_at: Timestamp,
-    /// XML of the payload; empty if there is none.
+    /// Serialized payload; empty if there is none.
     pub payload: Vec<u8>,
 }
 
@@ -28,11 +28,11 @@ pub enum ItemStart {
     After(i64),
     /// The newest items before this position.
     Before(i64),
-    /// The items after so many older ones.
+    /// The oldest items after skipping this many.
     Skip(u32),
 }
 
-/// The columns for [`PubsubItem::read`], in order, without the payload, which is the last one.
+/// Column list for [`PubsubItem::read`], excluding the trailing payload column.
 macro_rules! columns {
     () => {
         "item.ordinal, item.item_id, item.publisher, item.published_at"
@@ -43,8 +43,10 @@ pub(super) use columns;
 /// Number of columns that [`PubsubItem::read`] reads.
 pub(super) const COLUMNS: usize = 5;
 
-/// Selects items of a node that is unchanged since it was read. Otherwise somebody could read what was published after
-/// a new configuration or affiliation has excluded them. First parameters: node, version, present time.
+/// Selects a node's items, provided that its version is unchanged. Leading parameters: node, version, current time.
+///
+/// The version check prevents an entity from reading items published after a configuration or affiliation change
+/// revoked its access.
 macro_rules! select {
     ($rest:literal) => {
         concat!(
@@ -71,7 +73,7 @@ impl PubsubItem {
 }
 
 impl Pubsub {
-    /// Reads a page of items, the oldest first. Returns none if the node has changed since it was read.
+    /// Returns a page of items, oldest first. The page is empty if the node has changed since it was read.
     #[crate::boxed]
     pub async fn items(
         &self,
@@ -103,7 +105,8 @@ impl Pubsub {
         }
     }
 
-    /// Reads the items with these ids, the oldest first. Returns none if the node has changed since it was read.
+    /// Returns the items with the given IDs, oldest first. The result is empty if the node has changed since it was
+    /// read.
     #[crate::boxed]
     pub async fn items_by_id(&self, node: &PubsubNode, ids: &[String]) -> Result<Vec<PubsubItem>, StorageError> {
         const AT_ONCE: usize = 8;
@@ -111,7 +114,7 @@ impl Pubsub {
         let now = self.clock.content_time();
         let mut items = Vec::new();
         for ids in ids.chunks(AT_ONCE) {
-            // A short chunk repeats its last id, so that one prepared statement is enough.
+            // Pad a short chunk with its last ID so that one prepared statement suffices.
             let ids = (0..AT_ONCE).map(|index| Value::from(ids[index.min(ids.len() - 1)].as_str()));
             let mut values: Vec<Value<'_>> = vec![node.id.into(), node.version.into(), now.into()];
             values.extend(ids);
@@ -124,7 +127,7 @@ impl Pubsub {
         Ok(items)
     }
 
-    /// Ids of the newest items, the newest first. Returns none if the node has changed since it was read.
+    /// Returns the most recent item IDs, newest first. The result is empty if the node has changed since it was read.
     #[crate::boxed]
     pub async fn item_ids(&self, node: &PubsubNode, limit: u32) -> Result<Vec<String>, StorageError> {
         const IDS: &str = "SELECT item.ordinal, item.item_id FROM pubsub_items item JOIN pubsub_nodes n ON n.id = item.node_id \
@@ -136,7 +139,7 @@ impl Pubsub {
         rows.iter().map(|row| row.text(1)).collect()
     }
 
-    /// Position of the item with this id.
+    /// Returns an item's ordinal, or `None` if the item does not exist.
     #[crate::boxed]
     pub async fn position(&self, node: &PubsubNode, id: &str) -> Result<Option<i64>, StorageError> {
         const POSITION: &str = "SELECT ordinal FROM pubsub_items WHERE node_id = ? AND item_id = ?";

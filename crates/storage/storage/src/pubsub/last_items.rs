@@ -1,58 +1,58 @@
-//! Last items for an entity that comes online: everything that may be due, with one query.
+//! Bulk lookup of the last published items that may need to be sent to an entity when it comes online.
 
 use super::{NodeRelation, Pubsub, PubsubItem, PubsubNode, items, node};
 use crate::db::{Row, Value};
 use crate::{AccountId, GroupNumber, RosterItem, StorageError, roster_row};
 
-/// Names of nodes in one query. More need another query.
+/// Maximum number of node names per query. Longer lists are split.
 const NAMES_AT_ONCE: usize = 32;
-/// Groups in one query. More need another query.
+/// Maximum number of groups per query. Longer lists are split.
 const GROUPS_AT_ONCE: usize = 16;
-/// Maximum number of items of one query. Those of the account itself come first.
+/// Maximum number of items per query. The account's own items take priority.
 const ITEMS_MAX: i64 = 1_000;
-/// Maximum size of a payload that is read together with all others, in bytes. Nearly all are smaller.
+/// Largest payload that the query returns inline, in bytes. Nearly all payloads are smaller.
 const PAYLOAD_BYTES_MAX: i64 = 4 * 1024;
 
-/// Entity that comes online, and what it wants to know.
+/// An entity that is coming online, and the PubSub nodes it is interested in.
 #[derive(Debug, Clone, Copy)]
 pub struct LastItemsFor<'a> {
-    /// Its bare JID.
+    /// The entity's bare JID.
     pub jid: &'a str,
-    /// Its domain.
+    /// The entity's domain.
     pub domain: &'a str,
-    /// Its full JID.
+    /// The entity's full JID.
     pub full: &'a str,
-    /// Owners of the nodes.
+    /// The accounts whose nodes are matched against `names`.
     pub owners: LastItemOwners<'a>,
-    /// Names of the nodes. Nodes that the entity has subscribed to need not be among them.
+    /// Node names of interest. Nodes that the entity is explicitly subscribed to are included regardless.
     pub names: &'a [String],
-    /// Text that the configuration of a service's node must contain.
+    /// Substring that a service node's configuration must contain for the node to be included.
     pub service_config: &'a str,
 }
 
 /// Owners whose last items are read.
 #[derive(Debug, Clone, Copy)]
 pub enum LastItemOwners<'a> {
-    /// This account, the contacts whose presence it sees, and the members of these groups.
+    /// This account, the contacts whose presence it is subscribed to, and the members of these groups.
     Seen(AccountId, &'a [GroupNumber]),
     /// Only the account with this bare JID.
     One(&'a str),
 }
 
-/// Last item of a node. It may be due only by the configuration and the access model, which are not known here.
+/// A node's last published item. The caller must check the node's configuration and access model before sending it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LastItem {
-    /// The node.
+    /// The node that the item was published to.
     pub node: PubsubNode,
-    /// The item.
+    /// The node's most recent item.
     pub item: PubsubItem,
-    /// Whether the payload is large and therefore left out. [`Pubsub::items`] returns it.
+    /// Whether the payload was omitted because of its size. Use [`Pubsub::items`] to fetch it.
     pub has_large_payload: bool,
-    /// Relation of the entity to the node.
+    /// The entity's affiliation and subscription state.
     pub relation: NodeRelation,
-    /// Options of the entity's subscription.
+    /// The entity's subscription options, if it is subscribed.
     pub options: Option<String>,
-    /// The entity in the roster of the node's owner.
+    /// The entity's entry in the node owner's roster, if any.
     pub contact: Option<RosterItem>,
 }
 
@@ -98,13 +98,13 @@ const OF_SEEN: &str = select!(
      UNION SELECT m.owner FROM roster_group_members g JOIN pubsub_nodes m ON m.account_id = g.account_id \
      WHERE g.group_id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
 );
-/// For an entity that is interested in no names.
+/// Selects explicit subscriptions only, for an entity with no node names of interest.
 const SUBSCRIBED: &str = select!(@by_name "");
 const OF_ONE: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
 
 impl Pubsub {
-    /// Reads the last items of all nodes with these names, and of those that the entity has subscribed to. Leaves out
-    /// accounts that have blocked it.
+    /// Returns the last item from each node that the entity has named or is subscribed to, skipping accounts that have
+    /// blocked the entity.
     #[crate::boxed]
     pub async fn last_items(&self, wanted: &LastItemsFor<'_>) -> Result<Vec<LastItem>, StorageError> {
         let now = self.clock.content_time();
@@ -155,7 +155,7 @@ impl Pubsub {
 }
 
 impl<'a> LastItemOwners<'a> {
-    /// The statements for these owners, each with its first parameters.
+    /// Returns the statements to run for these owners, each with its owner parameters.
     fn parameters(self) -> Vec<(&'static str, Vec<Value<'a>>)> {
         match self {
             Self::One(owner) => vec![(OF_ONE, vec![owner.into()])],
@@ -172,13 +172,13 @@ impl<'a> LastItemOwners<'a> {
     }
 }
 
-/// Chunks of a list; one empty chunk if the list is empty.
+/// Like `slice::chunks`, but yields one empty chunk for an empty list.
 fn chunks<T>(list: &[T], size: usize) -> impl Iterator<Item = &[T]> {
     let empty = list.is_empty().then_some(list);
     list.chunks(size).chain(empty)
 }
 
-/// Exactly `count` values, so that one prepared statement is enough. `nothing` matches no row.
+/// Pads `list` to exactly `count` values so that one prepared statement suffices. `filler` must not match any row.
 fn padded<'a, T>(
     list: &'a [T],
     count: usize,

@@ -1,12 +1,13 @@
-//! Affiliations and subscriptions: those of one entity. [`PubsubChange`](super::PubsubChange) reads those of one node.
+//! Queries for PubSub affiliations and subscriptions. To read them in a transaction, use
+//! [`PubsubChange`](super::PubsubChange).
 
 use super::{Pubsub, PubsubNode};
 use crate::StorageError;
 use crate::db::{Row, args};
 
-/// Maximum number of subscriptions, or affiliations, of one entity in an answer.
+/// Maximum number of affiliations or node names returned for one entity.
 const ROWS_MAX: i64 = 10_000;
-/// Maximum number of subscriptions in the list of one entity. Each has the name of a node and a full JID.
+/// Maximum number of subscriptions returned for one entity. Each carries a node name and a full JID.
 const SUBSCRIPTIONS_OF_MAX: i64 = 2_000;
 
 /// An affiliation with a node.
@@ -16,7 +17,7 @@ pub struct PubsubAffiliation {
     pub node: String,
     /// Bare JID of the entity.
     pub jid: String,
-    /// The affiliation.
+    /// The affiliation name, such as `owner`.
     pub affiliation: String,
 }
 
@@ -25,16 +26,16 @@ pub struct PubsubAffiliation {
 pub struct PubsubSubscription {
     /// Name of the node.
     pub node: String,
-    /// Address that gets the notifications.
+    /// The JID that receives notifications.
     pub jid: String,
-    /// State.
+    /// The subscription state, such as `subscribed`.
     pub state: String,
-    /// Options, as they were stored.
+    /// Subscription options, opaque to the storage layer.
     pub options: String,
 }
 
 impl PubsubAffiliation {
-    /// Columns: node, address, affiliation.
+    /// Decodes a `(node, jid, affiliation)` row.
     pub(super) fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             node: row.text(0)?,
@@ -45,7 +46,7 @@ impl PubsubAffiliation {
 }
 
 impl PubsubSubscription {
-    /// Columns: node, address, state, options.
+    /// Decodes a `(node, jid, state, options)` row.
     pub(super) fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             node: row.text(0)?,
@@ -56,46 +57,46 @@ impl PubsubSubscription {
     }
 }
 
-/// Affiliations of a node. Parameter: the node.
+/// Selects a node's affiliations. Parameter: node ID.
 pub(super) const AFFILIATIONS: &str = "SELECT n.name, a.jid, a.affiliation FROM pubsub_affiliations a \
                                        JOIN pubsub_nodes n ON n.id = a.node_id WHERE a.node_id = ? ORDER BY a.jid";
 
-/// Subscriptions of a node. Parameter: the node.
+/// Selects a node's subscriptions. Parameter: node ID.
 pub(super) const SUBSCRIPTIONS: &str = "SELECT n.name, s.jid, s.state, s.options FROM pubsub_subscriptions s \
                                         JOIN pubsub_nodes n ON n.id = s.node_id WHERE s.node_id = ? ORDER BY s.jid";
 
-/// Number of subscriptions to a node. Parameter: the node.
+/// Counts a node's subscriptions. Parameter: node ID.
 pub(super) const SUBSCRIPTION_COUNT: &str = "SELECT COUNT(*) FROM pubsub_subscriptions WHERE node_id = ?";
 
-/// Reads a row with one count.
+/// Reads the result of a count query.
 pub(super) fn read_count(row: Option<&Row>) -> Result<u64, StorageError> {
     let count = row.map_or(Ok(0), |row| row.int(0))?;
     Ok(u64::try_from(count).unwrap_or(0))
 }
 
 impl Pubsub {
-    /// Reads the affiliations of a node by address.
+    /// Returns a node's affiliations, ordered by JID.
     #[crate::boxed]
     pub async fn affiliations(&self, node: &PubsubNode) -> Result<Vec<PubsubAffiliation>, StorageError> {
         let rows = self.db.rows(AFFILIATIONS, args![node.id]).await?;
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
-    /// Reads the subscriptions of a node by address, with those that wait for approval.
+    /// Returns a node's subscriptions, including pending ones, ordered by JID.
     #[crate::boxed]
     pub async fn subscriptions(&self, node: &PubsubNode) -> Result<Vec<PubsubSubscription>, StorageError> {
         let rows = self.db.rows(SUBSCRIPTIONS, args![node.id]).await?;
         rows.iter().map(PubsubSubscription::read).collect()
     }
 
-    /// Number of subscriptions to a node.
+    /// Counts a node's subscriptions, including pending ones.
     #[crate::boxed]
     pub async fn count_subscriptions(&self, node: &PubsubNode) -> Result<u64, StorageError> {
         let row = self.db.row(SUBSCRIPTION_COUNT, args![node.id]).await?;
         read_count(row.as_ref())
     }
 
-    /// Reads the affiliations of an entity with the nodes of an owner, by node.
+    /// Returns an entity's affiliations with an owner's nodes, ordered by node name.
     #[crate::boxed]
     pub async fn affiliations_of(&self, owner: &str, entity: &str) -> Result<Vec<PubsubAffiliation>, StorageError> {
         const OF: &str = "SELECT n.name, a.jid, a.affiliation FROM pubsub_affiliations a \
@@ -105,7 +106,8 @@ impl Pubsub {
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
-    /// Reads the subscriptions of an entity to one node of an owner, or to all (`None`), by node. At most 2,000.
+    /// Returns up to 2,000 of an entity's subscriptions to `node`, or to all of the owner's nodes if `None`, ordered by
+    /// node name.
     #[crate::boxed]
     pub async fn subscriptions_of(
         &self,
@@ -124,7 +126,8 @@ impl Pubsub {
         rows.iter().map(PubsubSubscription::read).collect()
     }
 
-    /// Names of an owner's nodes with this affiliation of an entity that have subscriptions in this state.
+    /// Returns the names of the owner's nodes on which `entity` has `affiliation` and at least one subscription is in
+    /// `state`.
     #[crate::boxed]
     pub async fn nodes_with_subscriptions(
         &self,

@@ -1,16 +1,14 @@
-//! XEP-0060 and XEP-0163: nodes of accounts and services, with their items, affiliations and subscriptions.
+//! Storage for PubSub (XEP-0060) and PEP (XEP-0163) nodes, with their items, affiliations and subscriptions. Throughout
+//! this module, "node" means a PubSub node.
 //!
-//! Rules such as access models are not known here. Configurations, affiliations and states are texts.
+//! This layer does not enforce rules such as access models. Configurations, affiliations and subscription states are
+//! opaque strings.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | nodes and their owners | `node` |
-//! | all changes of one request, in one transaction | `change`, `members` |
-//! | items | `items` |
-//! | last items for a session that becomes available | `last_items` |
-//! | subscriptions and affiliations of one entity | `members` |
-//! | subscriptions and items of one origin | `origins` |
-//! | deletion of expired items, and of accounts | `deletion` |
+//! - `node`, `items`, `members`: queries for nodes, items, and subscriptions and affiliations
+//! - `change`: writes, in one transaction per request
+//! - `last_items`: last published items for a session that becomes available
+//! - `origins`: subscriptions and items per origin
+//! - `deletion`: cleanup of expired items and deleted accounts
 
 mod change;
 mod deletion;
@@ -33,7 +31,7 @@ pub use members::{PubsubAffiliation, PubsubSubscription};
 
 pub use node::{NodeOwner, NodeOwnerId, NodeRelation, PubsubNode};
 
-/// The nodes of all accounts and services.
+/// Store for the PubSub nodes of all accounts and services.
 #[derive(Clone)]
 pub struct Pubsub {
     db: Db,

@@ -1,4 +1,4 @@
-//! Nodes.
+//! PubSub nodes, their owners, and node lookups.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -7,60 +7,61 @@ use super::Pubsub;
 use crate::db::{MAX_PART_BYTES, Row, Sql, args, key};
 use crate::{AccountId, HostId, StorageError};
 
-/// Account or service that has nodes.
+/// An account or service that owns PubSub nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeOwner {
-    /// Bare JID of the account, or domain of the service's host. The service can get another domain, and keeps its nodes.
+    /// The account's bare JID or, for a service, its host's domain. Using the host's domain lets a service keep its
+    /// nodes when its own domain changes.
     pub jid: String,
-    /// Its id.
+    /// The owner's database ID.
     pub id: NodeOwnerId,
 }
 
-/// Id of an owner of nodes. Its nodes are deleted with it.
+/// Database ID of a node owner. Deleting the owner also deletes its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeOwnerId {
-    /// An account.
+    /// An account (PEP).
     Account(AccountId),
-    /// The service of this host.
+    /// A host's PubSub service.
     Service(HostId),
 }
 
-/// A node.
+/// A stored PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PubsubNode {
     pub(super) id: i64,
     pub(super) parent: Option<i64>,
-    /// Bare JID of the account that has the node, or domain of the host whose service has it.
+    /// The owning account's bare JID or, for a service, its host's domain.
     pub owner: String,
-    /// Name, unique for the owner.
+    /// Node name, unique per owner.
     pub name: String,
-    /// Bare JID of the account that created the node; another text if that was deleted.
+    /// The creator's bare JID, or a placeholder if that account has been deleted.
     pub creator: String,
-    /// Name of the collection that contains the node.
+    /// Name of the parent collection, if any.
     pub collection: Option<String>,
-    /// Configuration, as it was passed to [`super::PubsubChange::create`].
+    /// Opaque configuration, as passed to [`super::PubsubChange::create`].
     pub config: String,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Grows when the configuration or the affiliations change.
+    /// Incremented whenever the configuration or affiliations change.
     pub version: i64,
     /// Number of items.
     pub items: u64,
-    /// Bytes of the items' payloads.
+    /// Total payload size of all items.
     pub bytes: u64,
 }
 
-/// Relation of an entity to a node.
+/// An entity's affiliation with and subscription to a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeRelation {
-    /// Affiliation; `None` if it has none.
+    /// The entity's affiliation, if any.
     pub affiliation: Option<String>,
-    /// State of its subscription; of several the greatest text.
+    /// The subscription state. With multiple subscriptions, this is the lexicographically greatest one.
     pub subscription: Option<String>,
 }
 
 impl PubsubNode {
-    /// Number of the node. It is never used again, not even for a node of the same name.
+    /// Returns the node's database ID, which is never reused, even for a node with the same name.
     #[must_use]
     pub fn number(&self) -> i64 {
         self.id
@@ -68,7 +69,7 @@ impl PubsubNode {
 
     /// Reads the node whose columns start at `first`.
     pub(super) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
-        let count = |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("a count is negative"));
+        let count = |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in a PubSub node"));
         Ok(Self {
             id: row.int(first)?,
             parent: row.maybe_int(first + 1)?,
@@ -96,7 +97,7 @@ macro_rules! columns {
 }
 pub(super) use columns;
 
-/// Selects nodes with the relation of an entity, which is the first and the second parameter.
+/// Selects nodes along with an entity's relation to each. The first two parameters are both the entity's JID.
 macro_rules! find {
     ($which:literal) => {
         concat!(
@@ -111,10 +112,10 @@ macro_rules! find {
 }
 
 const FIND: &str = find!("n.owner = ? AND n.name = ?");
-/// Like [`FIND`], and locks the node until the transaction ends.
+/// Like [`FIND`], but locks the node until the transaction ends.
 pub(super) const LOCK: Sql = Sql::locking(find!("n.owner = ? AND n.name = ?"));
 
-/// Reads a row of [`FIND`].
+/// Decodes a row returned by [`FIND`].
 pub(super) fn read_found(row: &Row) -> Result<(PubsubNode, NodeRelation), StorageError> {
     let relation = NodeRelation {
         affiliation: row.maybe_text(COLUMNS)?,
@@ -123,13 +124,13 @@ pub(super) fn read_found(row: &Row) -> Result<(PubsubNode, NodeRelation), Storag
     Ok((PubsubNode::read(row, 0)?, relation))
 }
 
-/// Checks the name of a node.
+/// Checks that a node name is within the length limit.
 pub(super) fn check_name(name: &str) -> Result<&str, StorageError> {
-    key(StaticText("the name of the node, in bytes,"), name, MAX_PART_BYTES)
+    key(StaticText("the PubSub node name, in bytes,"), name, MAX_PART_BYTES)
 }
 
 impl Pubsub {
-    /// Finds a node, and the relation of an entity to it. `entity` is a bare JID.
+    /// Looks up a node by name, along with the relation that `entity` (a bare JID) has to it.
     #[crate::boxed]
     pub async fn node(
         &self,
@@ -141,7 +142,7 @@ impl Pubsub {
         row.map(|row| read_found(&row)).transpose()
     }
 
-    /// Finds the node with this [`PubsubNode::number`], and the relation of an entity to it. `entity` is a bare JID.
+    /// Looks up a node by [`PubsubNode::number`], along with the relation that `entity` (a bare JID) has to it.
     #[crate::boxed]
     pub async fn node_by_number(
         &self,
@@ -153,7 +154,8 @@ impl Pubsub {
         row.map(|row| read_found(&row)).transpose()
     }
 
-    /// Lists a page of an owner's nodes by name, after the node `after`, with the relation of an entity to each.
+    /// Returns a page of an owner's nodes in name order, starting after `after`, along with `entity`'s relation to
+    /// each.
     #[crate::boxed]
     pub async fn nodes(
         &self,
@@ -168,7 +170,7 @@ impl Pubsub {
         rows.iter().map(read_found).collect()
     }
 
-    /// Lists the nodes in a collection by name.
+    /// Returns a collection's child nodes, ordered by name.
     #[crate::boxed]
     pub async fn children(&self, collection: &PubsubNode, limit: u32) -> Result<Vec<PubsubNode>, StorageError> {
         const CHILDREN: &str = concat!(

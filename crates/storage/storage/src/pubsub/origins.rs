@@ -1,12 +1,13 @@
-//! Subscriptions and items of one origin: a bare JID, or a domain with its subdomains and all addresses there.
+//! PubSub usage per origin. An origin is either a bare JID, or a domain together with its subdomains and all their
+//! users.
 
 use super::members::read_count;
 use super::{PubsubChange, PubsubNode};
 use crate::StorageError;
 use crate::db::{Sql, args};
 
-/// Builds a statement that ends with the condition for a column with bare JIDs. Its parameters are the origin and its
-/// two [`patterns`].
+/// Builds a statement with a condition that matches a bare JID column against an origin. The condition's parameters are
+/// the origin and its two [`patterns`].
 macro_rules! of_origin {
     ($start:literal, $column:literal, $end:literal) => {
         concat!(
@@ -24,7 +25,7 @@ macro_rules! of_origin {
 }
 
 impl PubsubChange {
-    /// Number of an origin's subscriptions to a node, with those that wait for approval.
+    /// Counts an origin's subscriptions to a node, including pending ones.
     #[crate::boxed]
     pub async fn count_subscriptions_from(&mut self, node: &PubsubNode, origin: &str) -> Result<u64, StorageError> {
         const COUNT: &str = of_origin!(
@@ -37,7 +38,7 @@ impl PubsubChange {
         read_count(self.tx.row(COUNT, values).await?.as_ref())
     }
 
-    /// Bytes of the items that an origin has published to the nodes of one creator.
+    /// Returns the total size of the items that an origin has published to `creator`'s nodes.
     #[crate::boxed]
     pub async fn bytes_from(&mut self, creator: &str, origin: &str) -> Result<u64, StorageError> {
         const BYTES: Sql = Sql::differing(
@@ -65,7 +66,7 @@ impl PubsubChange {
         read_count(self.tx.row(BYTES, values).await?.as_ref())
     }
 
-    /// Ids of the items that an origin has published to a node, the oldest first.
+    /// Returns the IDs of the items that an origin has published to a node, oldest first.
     #[crate::boxed]
     pub async fn items_from(
         &mut self,
@@ -85,7 +86,8 @@ impl PubsubChange {
     }
 }
 
-/// Patterns for `LIKE`: the users of a domain, and its subdomains with their users. A bare JID has neither.
+/// Returns `LIKE` patterns for a domain's users and for its subdomains (including their users). Both are empty for a
+/// bare JID.
 fn patterns(origin: &str) -> [String; 2] {
     if origin.contains('@') {
         return Default::default();

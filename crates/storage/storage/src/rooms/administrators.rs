@@ -1,11 +1,11 @@
-//! Groups whose members own all rooms of their host, as long as they are members.
+//! Room administrator groups, whose current members are owners of every room on the group's host.
 
 use super::Rooms;
 use crate::db::args;
 use crate::{GroupNumber, HostId, StorageError};
 
 impl Rooms {
-    /// Reads the names of the groups that administer the rooms of a host, sorted.
+    /// Returns the sorted names of a host's room administrator groups.
     #[crate::boxed]
     pub async fn administrators(&self, host: HostId) -> Result<Vec<String>, StorageError> {
         const ALL: &str = "SELECT g.name FROM room_administrators r JOIN roster_groups g ON g.id = r.group_id \
@@ -14,11 +14,11 @@ impl Rooms {
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Lets a group administer all rooms of its host, or not any more.
+    /// Grants or revokes a group's right to administer all rooms on its host.
     #[crate::boxed]
     pub async fn set_administrators(&self, group: GroupNumber, is_administrator: bool) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        // A change of the groups, so that all servers notice it.
+        // Bump the groups version so that all nodes pick up the change.
         tx.next_groups_version().await?;
         tx.execute("DELETE FROM room_administrators WHERE group_id = ?", args![group.get()])
             .await?;

@@ -1,4 +1,4 @@
-//! Affiliations of users with rooms, and reserved nicknames.
+//! Room affiliations and reserved nicknames.
 
 use i18n::StaticText;
 
@@ -6,25 +6,26 @@ use super::{RoomNumber, Rooms};
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, key};
 use crate::{Changed, StorageError};
 
-/// Affiliation of a user with a room. Users without an affiliation have no row.
+/// A user's affiliation with a room. Unaffiliated users normally have no row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomAffiliation {
-    /// Bare JID, or a domain whose users are all banned.
+    /// A bare JID, or a domain for a domain-wide ban.
     pub jid: String,
-    /// `owner`, `admin`, `member` or `outcast`; `none` for an exception from the ban of a domain, or only a nickname.
+    /// `owner`, `admin`, `member` or `outcast`. `none` marks an exemption from a domain ban, or an entry that only
+    /// reserves a nickname.
     pub affiliation: String,
-    /// Nickname that only this user may have in the room.
+    /// The nickname reserved for this user.
     pub nick: Option<String>,
-    /// Reason that an administrator of the room gave.
+    /// The reason given by a room administrator.
     pub reason: Option<String>,
-    /// Whether an owner or administrator of the room has made the entry; `None` if that is not known.
+    /// Whether a room owner or administrator created the entry; `None` if unknown.
     pub is_granted: Option<bool>,
-    /// Whether the user has asked for the room's messages while absent.
+    /// Whether the user has opted to receive the room's messages while not joined.
     pub gets_messages: bool,
 }
 
 impl RoomAffiliation {
-    /// An affiliation without a nickname or a reason.
+    /// Creates an affiliation with no nickname or reason.
     #[must_use]
     pub fn new(jid: &str, affiliation: &str) -> Self {
         Self {
@@ -39,7 +40,7 @@ impl RoomAffiliation {
 }
 
 impl Rooms {
-    /// Reads all affiliations with a room, sorted by address. Their number is limited by whoever writes them.
+    /// Returns all of a room's affiliations, ordered by JID. Writers are responsible for bounding their number.
     #[crate::boxed]
     pub async fn affiliations(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
         const ALL: &str = "SELECT jid, affiliation, nick, reason, is_granted, gets_messages FROM room_affiliations \
@@ -59,7 +60,7 @@ impl Rooms {
             .collect()
     }
 
-    /// Stores affiliations and removes those of the addresses in `removed`, in one transaction.
+    /// Atomically stores the `changed` affiliations and deletes those of the JIDs in `removed`.
     #[crate::boxed]
     pub async fn set_affiliations(
         &self,
@@ -81,7 +82,7 @@ impl Rooms {
     }
 }
 
-/// Stores one affiliation.
+/// Inserts or updates an affiliation.
 pub(super) async fn put(
     tx: &mut Transaction,
     room: RoomNumber,
@@ -97,7 +98,7 @@ pub(super) async fn put(
          ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
          is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)",
     );
-    let jid = key(StaticText("the address, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
+    let jid = key(StaticText("the JID, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
     let nick = affiliation.nick.as_deref();
     let nick = nick.map(|nick| key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES));
     let values = args![

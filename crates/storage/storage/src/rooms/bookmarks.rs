@@ -1,10 +1,10 @@
-//! Rooms of an account's groups, and the bookmarks that the account was given for them.
+//! Automatic bookmarks for the rooms that an account belongs to through its groups.
 
 use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, StorageError};
 
-/// Rooms `r` with the members `m` of their groups. A ban holds unless the group owns the room.
+/// Joins rooms `r` to the members `m` of their groups. Banned members are excluded unless the group owns the room.
 macro_rules! rooms_of_members {
     () => {
         "FROM room_groups g JOIN roster_group_members m ON m.group_id = g.group_id \
@@ -16,43 +16,43 @@ macro_rules! rooms_of_members {
     };
 }
 
-/// A room in which an account has an affiliation by a group.
+/// A room that an account is affiliated with through a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupRoom {
-    /// The id.
+    /// Database ID.
     pub number: RoomNumber,
     /// See [`RoomService::subdomain`].
     pub subdomain: String,
-    /// Localpart of the address.
+    /// Localpart of the room's JID.
     pub name: String,
     /// Domain of the room's host.
     pub host: String,
-    /// Name for people.
+    /// Human-readable room name.
     pub title: String,
 }
 
-/// Record that an account was given the bookmark of a room. The user may have changed or deleted it since.
+/// Records that the server added a room bookmark to an account. The user may have since edited or deleted the bookmark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupBookmark {
-    /// The room. It may be gone.
+    /// The bookmarked room, which may no longer exist.
     pub room: RoomNumber,
-    /// Address of the room.
+    /// The room's JID.
     pub jid: String,
-    /// Title that the room had; `None` until the bookmark is written.
+    /// The room's title when the bookmark was written; `None` until then.
     pub title: Option<String>,
-    /// Whether the user has made or deleted the bookmark. The server then leaves it alone.
+    /// Whether the user created or deleted the bookmark, in which case the server no longer modifies it.
     pub is_users: bool,
 }
 
 impl Rooms {
-    /// Reads the rooms of an account's groups, each once, and the records of its bookmarks. Both are sorted by room.
-    /// Groups that administer all rooms give no rooms.
+    /// Returns an account's distinct group rooms and its bookmark records, both ordered by room ID. Room administrator
+    /// groups contribute no rooms.
     #[crate::boxed]
     pub async fn group_bookmarks(
         &self,
         account: AccountId,
     ) -> Result<(Vec<GroupRoom>, Vec<GroupBookmark>), StorageError> {
-        // One statement, because each login of a member needs it.
+        // Fetch both in one statement, since this runs on every group member's login.
         const BOTH: &str = concat!(
             "SELECT r.id, r.name, r.title, h.domain, r.is_locked ",
             rooms_of_members!(),
@@ -70,7 +70,7 @@ impl Rooms {
         Ok((rooms, bookmarks))
     }
 
-    /// Finds the accounts whose records differ from the rooms of their groups, sorted.
+    /// Returns the accounts whose bookmark records are out of sync with their group rooms, ordered by ID.
     #[crate::boxed]
     pub async fn outdated_group_bookmarks(&self) -> Result<Vec<AccountId>, StorageError> {
         const OUTDATED: &str = concat!(
@@ -85,8 +85,8 @@ impl Rooms {
         rows.iter().map(|row| Ok(AccountId::new(row.int(0)?))).collect()
     }
 
-    /// Stores records, and removes those of the rooms in `removed`, in one transaction. A record that is there already
-    /// only gets the title.
+    /// Atomically stores the `changed` records and deletes those for the rooms in `removed`. For existing records, only
+    /// the title is updated.
     #[crate::boxed]
     pub async fn set_group_bookmarks(
         &self,
@@ -114,14 +114,14 @@ impl Rooms {
         tx.commit().await
     }
 
-    /// Notes that the user has deleted the bookmark of a room. A later bookmark of it is the user's own.
+    /// Records that the user deleted a room's bookmark. Any later bookmark for that room is treated as user-managed.
     #[crate::boxed]
     pub async fn release_group_bookmark(&self, account: AccountId, room: RoomNumber) -> Result<(), StorageError> {
         const RELEASE: &str = "UPDATE group_bookmarks SET is_users = 1 WHERE account_id = ? AND room_id = ?";
         self.db.execute(RELEASE, args![account, room.get()]).await.map(|_| ())
     }
 
-    /// Tells all servers of a change of a room that concerns the bookmarks of its groups' members, if it has groups.
+    /// Notifies all nodes of a room change that affects group bookmarks. Does nothing if the room has no groups.
     #[crate::boxed]
     pub async fn announce_to_groups(&self, room: RoomNumber) -> Result<(), StorageError> {
         if self.groups(room).await?.is_empty() {
@@ -130,7 +130,7 @@ impl Rooms {
         self.announce_groups().await
     }
 
-    /// Makes all servers read the groups again.
+    /// Makes all nodes reload the groups.
     pub(super) async fn announce_groups(&self) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         tx.next_groups_version().await?;

@@ -1,6 +1,6 @@
-//! Groups whose members have an affiliation with a room, as long as they are members.
+//! Room affiliations granted through group membership.
 //!
-//! A change counts as a change of the groups, so that all servers notice it.
+//! Every change bumps the groups version so that all nodes pick it up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,18 @@ use crate::{GroupNumber, HostId, StorageError};
 /// A group that has an affiliation with a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomGroup {
-    /// Name of the group, unique on the host of the room.
+    /// Group name, unique on the room's host.
     pub name: String,
     /// `owner`, `admin` or `member`.
     pub affiliation: String,
 }
 
-/// Affiliations by groups that concern many rooms.
+/// Overview of group-based affiliations across all rooms.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupAffiliations {
-    /// Rooms with which a group has an affiliation of its own. [`Rooms::group_members`] reads their members.
+    /// Rooms with at least one directly affiliated group. Use [`Rooms::group_members`] to read the members.
     pub rooms: BTreeSet<RoomNumber>,
-    /// Members of the groups that administer all rooms of a host, with their affiliation. Somebody in several groups is
-    /// there several times.
+    /// Members of each host's room administrator groups. A user appears once per group.
     pub administrators: BTreeMap<HostId, Vec<RoomAffiliation>>,
 }
 
@@ -33,7 +32,7 @@ impl Rooms {
     /// Maximum number of groups per room.
     pub const MAX_GROUPS: usize = 20;
 
-    /// Reads the groups with an affiliation with a room, sorted by name.
+    /// Returns the groups affiliated with a room, ordered by name.
     #[crate::boxed]
     pub async fn groups(&self, room: RoomNumber) -> Result<Vec<RoomGroup>, StorageError> {
         const ALL: &str = "SELECT g.name, r.affiliation FROM room_groups r JOIN roster_groups g ON g.id = r.group_id \
@@ -42,8 +41,8 @@ impl Rooms {
         rows.iter().map(RoomGroup::read).collect()
     }
 
-    /// Reads the affiliations that people have as members of groups, those that administer all rooms included. Somebody
-    /// in several groups is there several times.
+    /// Returns the affiliations that users hold through groups, including room administrator groups. A user appears
+    /// once per group.
     #[crate::boxed]
     pub async fn group_members(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
         const MEMBERS: &str = "SELECT a.localpart, h.domain, r.affiliation FROM room_groups r \
@@ -65,7 +64,7 @@ impl Rooms {
             .collect()
     }
 
-    /// Reads the affiliations by groups that concern many rooms.
+    /// Returns the rooms that have affiliated groups, and each host's room administrators.
     #[crate::boxed]
     pub async fn group_affiliations(&self) -> Result<GroupAffiliations, StorageError> {
         const ROOMS: &str = "SELECT DISTINCT room_id FROM room_groups";
@@ -85,10 +84,10 @@ impl Rooms {
         Ok(found)
     }
 
-    /// Sets the affiliation of a group with a room; `None` removes it.
+    /// Sets a group's affiliation with a room, or removes it if `None`.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the room would have more than [`Self::MAX_GROUPS`] groups.
+    /// Returns [`StorageError::TooLarge`] if the room would have more than [`Self::MAX_GROUPS`] groups.
     #[crate::boxed]
     pub async fn set_group(
         &self,
@@ -100,13 +99,13 @@ impl Rooms {
         const ADD: &str = "INSERT INTO room_groups (room_id, group_id, affiliation) VALUES (?, ?, ?)";
         const OTHERS: &str = "SELECT group_id FROM room_groups WHERE room_id = ?";
         let mut tx = self.db.begin().await?;
-        // Also keeps others from changing groups until the commit.
+        // This also blocks concurrent group changes until commit.
         tx.next_groups_version().await?;
         tx.execute(REMOVE, args![room.get(), group.get()]).await?;
         if let Some(affiliation) = affiliation {
             if tx.rows(OTHERS, args![room.get()]).await?.len() >= Self::MAX_GROUPS {
                 return Err(StorageError::TooLarge {
-                    what: StaticText("the number of the room's groups"),
+                    what: StaticText("the number of groups in the room"),
                     limit: Self::MAX_GROUPS,
                 });
             }

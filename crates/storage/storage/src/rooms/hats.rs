@@ -1,4 +1,4 @@
-//! XEP-0317: titles that rooms give to people.
+//! Hats (XEP-0317): titles that a room assigns to its users.
 
 use i18n::StaticText;
 
@@ -6,20 +6,20 @@ use super::{RoomNumber, Rooms};
 use crate::db::{MAX_JID_BYTES, args, key};
 use crate::{Changed, StorageError};
 
-/// A title of one user in a room.
+/// A hat assigned to a user in a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomHat {
-    /// Bare JID.
+    /// The user's bare JID.
     pub jid: String,
-    /// Identifies the hat.
+    /// URI that identifies the hat.
     pub uri: String,
-    /// Text for people.
+    /// Human-readable title.
     pub title: String,
 }
 
 impl Rooms {
-    /// Reads all hats of a room, sorted by user. Those of one user are in their order. Their number is limited by
-    /// whoever writes them.
+    /// Returns all of a room's hats, ordered by JID and then by position. Writers are responsible for bounding their
+    /// number.
     #[crate::boxed]
     pub async fn hats(&self, room: RoomNumber) -> Result<Vec<RoomHat>, StorageError> {
         const ALL: &str = "SELECT jid, uri, title FROM room_hats WHERE room_id = ? ORDER BY jid, number";
@@ -35,10 +35,10 @@ impl Rooms {
             .collect()
     }
 
-    /// Replaces all hats of these users, given by their bare JIDs, in one transaction.
+    /// Atomically replaces all hats assigned to `users` (bare JIDs).
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if an address is too long.
+    /// Returns [`StorageError::TooLarge`] if a JID is too long.
     #[crate::boxed]
     pub async fn set_hats(&self, room: RoomNumber, users: &[String], hats: &[RoomHat]) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_hats WHERE room_id = ? AND jid = ?";
@@ -48,7 +48,7 @@ impl Rooms {
             tx.execute(REMOVE, args![room.get(), jid.as_str()]).await?;
         }
         for (number, hat) in (0_i64..).zip(hats) {
-            let jid = key(StaticText("the address, in bytes,"), &hat.jid, MAX_JID_BYTES)?;
+            let jid = key(StaticText("the JID, in bytes,"), &hat.jid, MAX_JID_BYTES)?;
             let values = args![room.get(), jid, number, hat.uri.as_str(), hat.title.as_str()];
             tx.execute(ADD, values).await?;
         }

@@ -1,15 +1,15 @@
-//! Size of the affiliations and hats of rooms, for the quota of their creator.
+//! Storage used by room affiliations and hats, which counts against the room creator's quota.
 
 use super::{RoomNumber, Rooms};
 use crate::StorageError;
 use crate::db::{Sql, args};
 
-/// Size of affiliations and hats.
+/// Combined size of affiliation and hat lists.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RoomListUsage {
-    /// Their number.
+    /// Number of affiliations and hats.
     pub entries: u64,
-    /// Bytes of their addresses and other texts.
+    /// Total size of their JIDs and other strings.
     pub bytes: u64,
 }
 
@@ -29,11 +29,11 @@ macro_rules! usage {
 }
 
 impl Rooms {
-    /// Bare JID of the user who has created a room; empty if that account was deleted. `None` if there is no
-    /// such room.
+    /// Returns the bare JID of a room's creator (empty if that account was deleted), or `None` if the room does not
+    /// exist.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn creator(&self, room: RoomNumber) -> Result<Option<String>, StorageError> {
         const CREATOR: &str = "SELECT creator FROM rooms WHERE id = ?";
@@ -41,10 +41,10 @@ impl Rooms {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Size of the lists in the rooms that a bare JID has created, except one room. Destroyed rooms do not count.
+    /// Returns the list usage of all rooms created by a bare JID, excluding `except` and destroyed rooms.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn list_usage(&self, creator: &str, except: RoomNumber) -> Result<RoomListUsage, StorageError> {
         const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
@@ -52,7 +52,7 @@ impl Rooms {
         let Some(row) = self.db.row(USAGE, values).await? else {
             return Ok(RoomListUsage::default());
         };
-        let count = |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("a count is negative"));
+        let count = |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count"));
         Ok(RoomListUsage {
             entries: count(0)?,
             bytes: count(1)?,

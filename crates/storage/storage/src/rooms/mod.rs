@@ -1,20 +1,15 @@
-//! XEP-0045: chat rooms. Only the node that owns a room writes its rows.
+//! Storage for MUC rooms (XEP-0045). Only the node that owns a room writes its rows. Room messages are stored in the
+//! message log (`log/archive`).
 //!
-//! | topic | module |
-//! |---|---|
-//! | rooms | here |
-//! | services, at which the rooms are | `services` |
-//! | affiliations and reserved nicknames | `affiliations` |
-//! | groups whose members have an affiliation, and those that administer all rooms | `groups`, `administrators` |
-//! | bookmarks for the members of these groups | `bookmarks` |
-//! | registrations of accounts with rooms elsewhere | `registrations` |
-//! | titles of people (XEP-0317) | `hats` |
-//! | size of the lists in all rooms of one creator | `list_usage` |
-//! | destroyed rooms, and rooms of a deleted host | `removal` |
-//! | lists for administrators | `search` |
-//! | occupants that outlast the node that runs the room | `occupants` |
-//! | who was in a room, and when | `visits` |
-//! | messages of rooms | `log/archive` |
+//! - `services`: the MUC services that contain rooms
+//! - `affiliations`, `hats`: affiliations, reserved nicknames and hats (XEP-0317)
+//! - `list_usage`: the size of those lists, for per-creator quotas
+//! - `groups`, `administrators`, `bookmarks`: affiliations and bookmarks derived from group membership
+//! - `registrations`: local accounts' registrations with external rooms
+//! - `occupants`: occupant state that survives the loss of the room's node
+//! - `visits`: join and leave history
+//! - `search`: room search for administrators
+//! - `removal`: room destruction, and cleanup after account or host deletion
 
 mod administrators;
 mod affiliations;
@@ -52,18 +47,18 @@ pub use webhooks::{StoredRoomWebhook, WebhookRoom};
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Changed, Clock, Log, StorageError};
 
-/// The id of a room. Ids are never reused: a new room with the address of a destroyed one inherits nothing.
+/// A room's database ID. IDs are never reused, so a new room with a destroyed room's JID inherits nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoomNumber(i64);
 
 impl RoomNumber {
-    /// Creates an id from its number.
+    /// Wraps a raw database ID.
     #[must_use]
     pub const fn new(number: i64) -> Self {
         Self(number)
     }
 
-    /// The number.
+    /// Returns the raw database ID.
     #[must_use]
     pub const fn get(self) -> i64 {
         self.0
@@ -73,20 +68,20 @@ impl RoomNumber {
 /// Configuration of a room.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RoomConfig {
-    /// Name for people.
+    /// Human-readable room name.
     pub title: String,
-    /// Whether the room is in the public list.
+    /// Whether the room is publicly listed.
     pub is_public: bool,
-    /// Whether the room stays when its last occupant has left.
+    /// Whether the room persists after its last occupant leaves.
     pub is_persistent: bool,
-    /// Whether the room still waits for its creator to configure it.
+    /// Whether the room is still awaiting initial configuration by its creator.
     pub is_locked: bool,
-    /// The whole configuration, as XML.
+    /// The full configuration, as XML.
     pub settings: Vec<u8>,
 }
 
 impl RoomConfig {
-    /// Field in [`RoomConfig::settings`] that says whether the room has a message archive. A missing field means yes.
+    /// The field in [`RoomConfig::settings`] that enables the room's archive. Defaults to enabled if absent.
     ///
     /// Clients and administrators know this setting as `muc#roomconfig_enablearchiving`. It is stored under its 0.1.0
     /// name so that no upgrade, restore or rollback can turn an archive on.
@@ -96,13 +91,13 @@ impl RoomConfig {
 /// A stored room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRoom {
-    /// The id.
+    /// Database ID.
     pub number: RoomNumber,
-    /// The configuration.
+    /// The current configuration.
     pub config: RoomConfig,
     /// The message that set the subject, as XML.
     pub subject: Option<Vec<u8>>,
-    /// The vCard with the avatar (XEP-0486), as XML.
+    /// The vCard containing the room's avatar (XEP-0486), as XML.
     pub avatar: Option<Vec<u8>>,
     /// Creation time.
     pub created_at: Timestamp,
@@ -110,50 +105,50 @@ pub struct StoredRoom {
     pub destroyed: Option<DestroyedRoom>,
 }
 
-/// Data that is kept of a destroyed room, so that nobody else can use its address.
+/// Tombstone of a destroyed room, which keeps other users from claiming its JID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestroyedRoom {
-    /// Time of the destruction.
+    /// When the room was destroyed.
     pub at: Timestamp,
-    /// Address of the room that replaces it.
+    /// JID of the replacement room, if any.
     pub alternate: Option<String>,
 }
 
-/// Selection of the rooms of a service. Destroyed rooms are in no list.
+/// Selects which of a service's rooms to list. Destroyed rooms are always excluded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoomList {
     /// All rooms.
     All,
-    /// Rooms in the public list.
+    /// Publicly listed rooms.
     Public,
-    /// Rooms that end when their last occupant has left, and those that are not open yet.
+    /// Non-persistent rooms, and rooms still awaiting initial configuration.
     Temporary,
     /// Rooms with [stored occupants](Rooms::occupants).
     Occupied,
-    /// Rooms without an owner, because the account of the last one was deleted. An administrator can take them over.
+    /// Rooms whose last owner's account was deleted. An administrator can claim them.
     WithoutOwner,
 }
 
-/// A room in a list.
+/// Summary of a room, as returned by list queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedRoom {
-    /// The id.
+    /// Database ID.
     pub number: RoomNumber,
     /// See [`RoomService::subdomain`].
     pub subdomain: String,
-    /// Localpart of the address.
+    /// Localpart of the room's JID.
     pub name: String,
-    /// Name for people.
+    /// Human-readable room name.
     pub title: String,
-    /// Whether the room is in the public list.
+    /// Whether the room is publicly listed.
     pub is_public: bool,
-    /// Whether the room stays when its last occupant has left.
+    /// Whether the room persists after its last occupant leaves.
     pub is_persistent: bool,
     /// Creation time.
     pub created_at: Timestamp,
 }
 
-/// The rooms of all hosts.
+/// Store for the rooms on all hosts.
 #[derive(Clone)]
 pub struct Rooms {
     db: Db,
@@ -173,8 +168,8 @@ impl Rooms {
         }
     }
 
-    /// A handle that writes these events in the commit of its one call of [`Self::create`], [`Self::set_affiliations`]
-    /// or [`Self::destroy`].
+    /// Returns a single-use handle that commits `events` atomically with a call to [`Self::create`],
+    /// [`Self::set_affiliations`] or [`Self::destroy`].
     #[must_use]
     pub fn publishing(&self, events: impl IntoIterator<Item = crate::NewEvent>) -> Self {
         Self {
@@ -183,7 +178,7 @@ impl Rooms {
         }
     }
 
-    /// Finds a room by the localpart of its address, also a destroyed one that keeps the address.
+    /// Looks up a room by localpart, including a destroyed room whose JID is still reserved.
     #[crate::boxed]
     pub async fn find(
         &self,
@@ -202,11 +197,11 @@ impl Rooms {
         Ok(room.filter(|room| room.destroyed.as_ref().is_none_or(keeps_address)))
     }
 
-    /// Creates a room with its first owner, a bare JID. Replaces the remains of a destroyed room. Returns `None` if the
-    /// service has a room with this name.
+    /// Creates a room with `owner` (a bare JID) as its first owner, replacing any tombstone. Returns `None` if the
+    /// service already has a room with this name.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the name or the owner's address is too long.
+    /// Returns [`StorageError::TooLarge`] if the name or the owner's JID is too long.
     #[crate::boxed]
     pub async fn create(
         &self,
@@ -222,13 +217,15 @@ impl Rooms {
                            is_persistent, is_locked, created_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         let service = service.into();
         let (host, name) = (service.host, service.key(name));
-        let name = key(StaticText("the room's name, in bytes,"), &name, MAX_PART_BYTES)?;
-        let creator = key(StaticText("the address, in bytes,"), owner, MAX_JID_BYTES)?;
+        let name = key(StaticText("the room name, in bytes,"), &name, MAX_PART_BYTES)?;
+        let creator = key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
+
         if let Some(row) = self.db.row(REMAINS, args![host.get(), name]).await? {
-            // Nobody would find its messages without the row.
+            // Deleting the tombstone first would orphan the old room's messages.
             self.clear(RoomNumber(row.int(0)?)).await?;
         }
+
         let mut tx = self.db.begin().await?;
         tx.execute(DELETE, args![host.get(), name]).await?;
         if tx.row(NUMBER, args![host.get(), name]).await?.is_some() {
@@ -247,8 +244,9 @@ impl Rooms {
             self.clock.now(),
         ];
         tx.execute(ADD, values).await?;
+
         let row = tx.row(NUMBER, args![host.get(), name]).await?;
-        let row = row.ok_or_else(|| StorageError::corrupt("a room is missing right after its creation"))?;
+        let row = row.ok_or_else(|| StorageError::corrupt("room not found immediately after creation"))?;
         let number = RoomNumber(row.int(0)?);
         affiliations::put(&mut tx, number, &RoomAffiliation::new(owner, "owner")).await?;
         tx.write_events(&self.events).await?;
@@ -256,16 +254,16 @@ impl Rooms {
         Ok(Some(number))
     }
 
-    /// Number of rooms that a bare JID has created, whoever owns them now. Destroyed rooms do not count.
+    /// Counts the rooms created by a bare JID, regardless of current ownership. Destroyed rooms are excluded.
     #[crate::boxed]
     pub async fn count_created(&self, creator: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM rooms WHERE creator = ? AND destroyed_at IS NULL";
         let row = self.db.row(COUNT, args![creator]).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
-        u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
+        u64::try_from(count).map_err(|_| StorageError::corrupt("negative count"))
     }
 
-    /// Counts the rooms that addresses at a domain and its subdomains have created. Destroyed rooms do not count.
+    /// Counts the rooms created by JIDs in a domain or its subdomains. Destroyed rooms are excluded.
     #[crate::boxed]
     pub async fn count_created_at(&self, domain: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM rooms WHERE (creator = ? OR creator LIKE ? OR creator LIKE ?) \
@@ -274,10 +272,10 @@ impl Rooms {
         let values = args![domain, users.as_str(), subdomains.as_str()];
         let row = self.db.row(COUNT, values).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
-        u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
+        u64::try_from(count).map_err(|_| StorageError::corrupt("negative count"))
     }
 
-    /// Changes the configuration of a room.
+    /// Replaces a room's configuration.
     #[crate::boxed]
     pub async fn configure(&self, room: RoomNumber, config: &RoomConfig) -> Result<(), StorageError> {
         const SET: &str = "UPDATE rooms SET title = ?, title_folded = ?, settings = ?, is_public = ?, \
@@ -298,14 +296,14 @@ impl Rooms {
             .map(|_| ())
     }
 
-    /// Stores the message that set the subject of a room.
+    /// Stores the message that set a room's subject.
     #[crate::boxed]
     pub async fn set_subject(&self, room: RoomNumber, subject: &[u8]) -> Result<(), StorageError> {
         let sql = "UPDATE rooms SET subject = ? WHERE id = ?";
         self.db.execute(sql, args![subject, room.get()]).await.map(|_| ())
     }
 
-    /// Reads the vCard of a room.
+    /// Returns the vCard containing a room's avatar, if any.
     #[crate::boxed]
     pub async fn avatar(&self, room: RoomNumber) -> Result<Option<Vec<u8>>, StorageError> {
         let row = self
@@ -315,14 +313,14 @@ impl Rooms {
         Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.flatten())
     }
 
-    /// Stores the vCard of a room; `None` removes it.
+    /// Stores a room's vCard, or removes it if `None`.
     #[crate::boxed]
     pub async fn set_avatar(&self, room: RoomNumber, avatar: Option<&[u8]>) -> Result<(), StorageError> {
         let sql = "UPDATE rooms SET avatar = ? WHERE id = ?";
         self.db.execute(sql, args![avatar, room.get()]).await.map(|_| ())
     }
 
-    /// Reads a page of at most `limit` rooms, sorted by name, which come after the name `after`.
+    /// Returns up to `limit` rooms in name order, starting after `after`.
     #[crate::boxed]
     pub async fn list(
         &self,
@@ -335,8 +333,8 @@ impl Rooms {
         rows.iter().map(ListedRoom::read).collect()
     }
 
-    /// Reads the names and configurations ([`RoomConfig::settings`]) of at most `limit` rooms in the public list,
-    /// sorted by name, which come after the name `after`.
+    /// Returns the names and [`RoomConfig::settings`] of up to `limit` public rooms in name order, starting after
+    /// `after`.
     #[crate::boxed]
     pub async fn public_settings(
         &self,
@@ -373,7 +371,7 @@ impl Rooms {
     }
 }
 
-/// Locks a room until the commit: whoever deletes it waits for that. Returns false if it is destroyed.
+/// Locks a room against deletion until the transaction ends. Returns `false` if it has been destroyed.
 async fn lock_existing(tx: &mut Transaction, room: RoomNumber) -> Result<bool, StorageError> {
     const ROOM: Sql = Sql::of_each(
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL",
@@ -395,7 +393,7 @@ macro_rules! page {
 }
 
 impl RoomList {
-    /// Query for a page of the list.
+    /// Returns the SQL for one page of this list.
     fn page(self) -> &'static str {
         match self {
             Self::All => page!(""),
@@ -454,7 +452,7 @@ mod tests {
 
     use crate::{Options, migrate};
 
-    /// Any user can ask for the list, and most rooms are not in it.
+    /// This query must be cheap: any user can trigger it, and most rooms are not public.
     #[tokio::test]
     async fn the_public_list_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();

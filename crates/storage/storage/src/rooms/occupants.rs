@@ -1,39 +1,39 @@
-//! Occupants that stay in a room when the node that runs it ends.
+//! Persisted occupant state, which keeps occupants in a room when the node running it goes down.
 
 use super::{RoomNumber, Rooms, lock_existing};
 use crate::db::{MAX_JID_BYTES, args};
 use crate::{RoomService, StorageError};
 
-/// A session in a room, and its occupant.
+/// A session that has joined a room, with its occupant state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomOccupant {
     /// Full JID of the session.
     pub jid: String,
-    /// Nickname.
+    /// The occupant's room nickname.
     pub nick: String,
     /// Role, as in XEP-0045 §5.1.
     pub role: String,
-    /// Affiliation that the occupant had with this role.
+    /// The affiliation that the occupant held along with `role`.
     pub affiliation: String,
-    /// Grows with each change of the occupant.
+    /// Incremented whenever the occupant changes.
     pub version: i64,
-    /// Presence of the session, as XML.
+    /// The session's presence, as XML.
     pub presence: Vec<u8>,
 }
 
-/// A change of the stored occupants of a room.
+/// An update to a room's stored occupants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OccupantsChange {
-    /// The room.
+    /// The room to update.
     pub room: RoomNumber,
-    /// Devices that are new or have changed.
+    /// Sessions that have joined or changed.
     pub put: Vec<RoomOccupant>,
     /// Full JIDs of the sessions that have left.
     pub removed: Vec<String>,
 }
 
 impl Rooms {
-    /// Reads the stored occupants of a room, sorted by JID. Their number is limited by whoever writes them.
+    /// Returns a room's stored occupants, ordered by JID. Writers are responsible for bounding their number.
     #[crate::boxed]
     pub async fn occupants(&self, room: RoomNumber) -> Result<Vec<RoomOccupant>, StorageError> {
         const ALL: &str = "SELECT jid, nick, role, affiliation, version, presence FROM room_occupants \
@@ -53,7 +53,7 @@ impl Rooms {
             .collect()
     }
 
-    /// Whether there is a room with this localpart that has stored occupants.
+    /// Returns whether the room with this localpart exists and has stored occupants.
     #[crate::boxed]
     pub async fn has_occupants(
         &self,
@@ -70,15 +70,14 @@ impl Rooms {
             .is_some())
     }
 
-    /// Stores changes of the occupants of rooms, in one transaction. Those of destroyed rooms are left out, and so are
-    /// JIDs of more than 2,600 bytes.
+    /// Applies occupant changes in a single transaction. Skips destroyed rooms and JIDs longer than 2,600 bytes.
     #[crate::boxed]
     pub async fn change_occupants(&self, changes: &[OccupantsChange]) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_occupants WHERE room_id = ? AND jid = ?";
         const ADD: &str = "INSERT INTO room_occupants \
                            (room_id, jid, bare_jid, nick, role, affiliation, version, presence) \
                            VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
-        // Every transaction locks rooms in the same order, so that two never wait for each other.
+        // Lock rooms in a consistent order to avoid deadlocks.
         let mut changes: Vec<_> = changes.iter().collect();
         changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;

@@ -1,4 +1,5 @@
-//! Rooms of other servers and of components from which an account wants messages while it is absent.
+//! Registrations with rooms on remote servers and components, which let an account receive a room's messages while not
+//! joined.
 
 use i18n::StaticText;
 
@@ -7,10 +8,10 @@ use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, args, key};
 use crate::{AccountId, Changed, StorageError};
 
 impl Rooms {
-    /// Maximum number of such rooms of one account.
+    /// Maximum number of external room registrations per account.
     pub const MAX_REGISTRATIONS: usize = 500;
 
-    /// Reads the bare JIDs of an account's rooms, sorted, each with the user's nickname there.
+    /// Returns an account's registrations as `(room JID, nickname)` pairs, ordered by JID.
     #[crate::boxed]
     pub async fn registrations(&self, account: AccountId) -> Result<Vec<(String, String)>, StorageError> {
         const ALL: &str = "SELECT jid, nick FROM room_registrations WHERE account_id = ? ORDER BY jid";
@@ -18,10 +19,10 @@ impl Rooms {
         rows.iter().map(|row| Ok((row.text(0)?, row.text(1)?))).collect()
     }
 
-    /// Stores the nickname with which an account has registered with a room; `None` removes the registration.
+    /// Stores the nickname that an account has registered with a room, or removes the registration if `None`.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the address or the nickname is too long, or the account would have more than
+    /// Returns [`StorageError::TooLarge`] if the JID or nickname is too long, or the account would exceed
     /// [`Self::MAX_REGISTRATIONS`].
     #[crate::boxed]
     pub async fn set_registration(
@@ -33,7 +34,7 @@ impl Rooms {
         const REMOVE: &str = "DELETE FROM room_registrations WHERE account_id = ? AND jid = ?";
         const OTHERS: &str = "SELECT account_id FROM room_registrations WHERE account_id = ?";
         const ADD: &str = "INSERT INTO room_registrations (account_id, jid, nick) VALUES (?, ?, ?)";
-        let room = key(StaticText("the address, in bytes,"), room, MAX_JID_BYTES)?;
+        let room = key(StaticText("the JID, in bytes,"), room, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(REMOVE, args![account, room]).await?;
@@ -41,7 +42,7 @@ impl Rooms {
             let nick = key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES)?;
             if tx.rows(OTHERS, args![account]).await?.len() >= Self::MAX_REGISTRATIONS {
                 return Err(StorageError::TooLarge {
-                    what: StaticText("the number of the account's registrations with rooms"),
+                    what: StaticText("the number of room registrations for the account"),
                     limit: Self::MAX_REGISTRATIONS,
                 });
             }

@@ -1,21 +1,24 @@
-//! Destruction of rooms, and what becomes of rooms when accounts and hosts are deleted.
+//! Room destruction, and room cleanup when accounts or hosts are deleted.
 //!
-//! A deleted account loses its affiliations, bans included, and its hats, so that a new account of the same name has
-//! none. Its rooms do not count for the new account either. A room can lose its last owner in this way. It stays as it
-//! is, and [`RoomList::WithoutOwner`](super::RoomList) lists it.
+//! A deleted account loses its affiliations (including bans) and hats, and is no longer recorded as any room's creator,
+//! so a new account with the same name inherits nothing. This can leave a room without an owner. Such a room is
+//! otherwise unchanged and appears in [`RoomList::WithoutOwner`](super::RoomList).
 
 use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
 use crate::{Changed, Cutoff, HostId, Hosts, StorageError};
 
-/// Number of rooms, or of affiliations with a room, that are deleted in one step.
+/// Number of rooms or affiliations deleted per batch.
 const BATCH_SIZE: i64 = 100;
-/// Time of the destruction of a room whose address is free. Only its messages have to be deleted.
+/// Sentinel `destroyed_at` value for a destroyed room whose JID is not reserved. Its row remains only until its
+/// messages have been deleted.
 pub(super) const ADDRESS_IS_FREE: i64 = i64::MIN;
 
 impl Rooms {
-    /// Destroys a room. With `keeps_address`, its owners and the address of the room that replaces it stay until
-    /// [`Rooms::delete_remains`], so that nobody else takes the address. Call [`Rooms::clear`] afterwards.
+    /// Destroys a room. Call [`Rooms::clear`] afterward.
+    ///
+    /// With `reserve_jid`, a tombstone holding the room's owners and `alternate` JID keeps others from claiming the JID
+    /// until [`Rooms::delete_remains`] removes it.
     #[crate::boxed]
     pub async fn destroy(
         &self,
@@ -32,6 +35,7 @@ impl Rooms {
             true => self.clock.now().as_microsecond(),
             false => ADDRESS_IS_FREE,
         };
+
         let mut tx = self.db.begin().await?;
         tx.execute(MARK, args![destroyed_at, alternate, room.get()]).await?;
         if keeps_address {
@@ -42,15 +46,17 @@ impl Rooms {
         tx.write_events(&self.events).await?;
         tx.journal(Changed::Room(room)).await?;
         tx.commit().await?;
-        // Without the announcement, members lose their bookmarks at their next login.
+
+        // If the announcement fails, members' bookmarks are removed at their next login instead.
         if had_groups && let Err(error) = self.announce_groups().await {
-            tracing::warn!(target: "muc", %error, "could not announce the end of a room to its groups");
+            tracing::warn!(target: "muc", %error, "failed to announce room destruction to affiliated groups");
         }
         Ok(())
     }
 
-    /// Deletes the messages of a destroyed room, and the rest of it if its address is free. Its visits are kept.
-    /// Takes long if there are many. After an interruption, [`Rooms::delete_remains`] does the rest.
+    /// Deletes a destroyed room's messages and, unless its JID is reserved, the room itself. Visits are retained.
+    ///
+    /// This can be slow for large rooms. If it is interrupted, [`Rooms::delete_remains`] completes the cleanup.
     #[crate::boxed]
     pub async fn clear(&self, room: RoomNumber) -> Result<(), StorageError> {
         const IS_FREE: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
@@ -62,8 +68,9 @@ impl Rooms {
         }
     }
 
-    /// Deletes everything of a destroyed room but its messages. When somebody leaves, hundreds of rooms may end at
-    /// once, so others write to the database between the steps.
+    /// Deletes all of a destroyed room's data except its messages.
+    ///
+    /// Works in batches to let other writers proceed, since one user leaving can destroy hundreds of rooms.
     async fn delete_without_messages(&self, room: RoomNumber) -> Result<(), StorageError> {
         const AFFILIATIONS: Sql = Sql::differing(
             "DELETE FROM room_affiliations WHERE (room_id, jid) IN \
@@ -77,8 +84,8 @@ impl Rooms {
             .map(|_| ())
     }
 
-    /// Reads a page of at most `limit` destroyed rooms that keep their addresses: keys and remains, sorted by key, after
-    /// the key `after`. See [`RoomService::split_key`].
+    /// Returns up to `limit` tombstones with their keys (see [`RoomService::split_key`]) in key order, starting after
+    /// `after`.
     #[crate::boxed]
     pub async fn destroyed(
         &self,
@@ -98,8 +105,8 @@ impl Rooms {
             .collect()
     }
 
-    /// Releases the address of a destroyed room, so that everybody can use it. Returns `false` if it is not reserved.
-    /// [`Rooms::delete_remains`] deletes the rest.
+    /// Releases a destroyed room's JID for anyone to use, leaving [`Rooms::delete_remains`] to delete its data. Returns
+    /// `false` if the JID is not reserved.
     #[crate::boxed]
     pub async fn release(
         &self,
@@ -113,8 +120,7 @@ impl Rooms {
         Ok(self.db.execute(FREE, values).await? > 0)
     }
 
-    /// Deletes the remains of rooms that were destroyed before this time. Returns their
-    /// number. May be cancelled.
+    /// Permanently deletes rooms that were destroyed before the cutoff and returns how many there were. Safe to cancel.
     #[crate::boxed]
     pub async fn delete_remains(&self, before: Cutoff) -> Result<u64, StorageError> {
         const SOME: &str = "SELECT id FROM rooms WHERE destroyed_at < ? LIMIT ?";
@@ -136,7 +142,7 @@ impl Rooms {
 }
 
 impl Hosts {
-    /// Deletes all rooms of a host.
+    /// Deletes all rooms on a host.
     pub(crate) async fn delete_rooms(&self, host: HostId) -> Result<(), StorageError> {
         const SOME: &str = "SELECT id FROM rooms WHERE host_id = ? LIMIT ?";
         let rooms = Rooms::new(self.db.clone(), self.clock.clone(), self.log.clone());
@@ -154,7 +160,7 @@ impl Hosts {
     }
 }
 
-/// Removes a deleted account, by its bare JID, from all rooms.
+/// Removes a deleted account's bare JID from all rooms.
 pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<(), StorageError> {
     const ROOMS: &str =
         "SELECT room_id FROM room_affiliations WHERE jid = ? UNION SELECT room_id FROM room_hats WHERE jid = ?";
@@ -173,7 +179,7 @@ pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<()
     Ok(())
 }
 
-/// Removes a deleted domain, and all addresses there, from the rooms of other hosts.
+/// Removes a deleted domain and all of its JIDs from rooms on other hosts.
 pub(crate) async fn forget_domain(tx: &mut Transaction, domain: &str) -> Result<(), StorageError> {
     const CREATORS: Sql = Sql::of_each(
         "UPDATE rooms SET creator = '' WHERE substr(creator, instr(creator, '@') + 1) = ?",

@@ -1,17 +1,17 @@
-//! Lists of rooms for administrators: found by a part of their name or title, and sorted.
+//! Room search for administrators, by name or title substring.
 
 use super::{ListedRoom, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{HostId, LogId, StorageError};
 
-/// Rooms to find, and their order.
+/// Search criteria and sort order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoomFilter {
-    /// Only rooms of this host.
+    /// Only rooms on this host.
     pub host: Option<HostId>,
-    /// Text in small letters that the name or the title contains; empty: any.
+    /// Lowercase substring to find in the name or title. An empty string matches every room.
     pub text: String,
-    /// Only rooms that have no owner any more.
+    /// Only rooms without an owner.
     pub is_without_owner: bool,
     /// The sort key.
     pub order: RoomOrder,
@@ -19,28 +19,28 @@ pub struct RoomFilter {
     pub is_descending: bool,
 }
 
-/// Sort key of a list of rooms.
+/// Sort key for room search results.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RoomOrder {
-    /// The localpart.
+    /// By localpart.
     #[default]
     Name,
-    /// The creation time.
+    /// By creation time.
     Created,
-    /// The last message. Rooms without one come first.
+    /// By most recent message. Rooms without messages sort first.
     LastMessage,
 }
 
-/// A room that was found.
+/// A room search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundRoom {
-    /// The host.
+    /// The host that the room belongs to.
     pub host: HostId,
-    /// The room.
+    /// The room's name, title and flags.
     pub room: ListedRoom,
     /// Number of owners.
     pub owners: u64,
-    /// The last stored message.
+    /// ID of the most recent archived message, if any.
     pub last_message: Option<LogId>,
     /// See [`RoomConfig::settings`](super::RoomConfig::settings).
     pub settings: Vec<u8>,
@@ -59,7 +59,7 @@ macro_rules! select {
     };
 }
 
-/// Builds the query for a list. `$find` is the database's substring function, which has no wildcards.
+/// Builds the search query. `$find` is the database's substring search function, which does not interpret wildcards.
 macro_rules! search {
     ($find:literal, $order:literal) => {
         concat!(
@@ -85,13 +85,13 @@ macro_rules! sorted {
     };
 }
 
-/// Queries in ascending and in descending order.
+/// Queries for each sort key, as `[ascending, descending]`.
 const BY_NAME: [Sql; 2] = [sorted!("r.name, r.host_id"), sorted!("r.name DESC, r.host_id DESC")];
 const BY_CREATION: [Sql; 2] = [sorted!("r.created_at, r.id"), sorted!("r.created_at DESC, r.id DESC")];
 const BY_LAST_MESSAGE: [Sql; 2] = [sorted!("last_message, r.id"), sorted!("last_message DESC, r.id DESC")];
 
 impl Rooms {
-    /// Returns at most `limit` rooms that match, after the first `skip` ones. Destroyed rooms are never found.
+    /// Returns up to `limit` matching rooms, skipping the first `skip`. Destroyed rooms are excluded.
     #[crate::boxed]
     pub async fn search(&self, filter: &RoomFilter, skip: u32, limit: u32) -> Result<Vec<FoundRoom>, StorageError> {
         let queries = match filter.order {
@@ -111,7 +111,7 @@ impl Rooms {
         rows.iter().map(FoundRoom::read).collect()
     }
 
-    /// Finds a room by the localpart of its address, unless it was destroyed.
+    /// Looks up a room by localpart. Returns `None` for destroyed rooms.
     #[crate::boxed]
     pub async fn get(
         &self,
@@ -133,7 +133,7 @@ impl FoundRoom {
         Ok(Self {
             host: HostId::new(row.int(6)?),
             room: ListedRoom::read(row)?,
-            owners: u64::try_from(row.int(7)?).map_err(|_| StorageError::corrupt("a count is negative"))?,
+            owners: u64::try_from(row.int(7)?).map_err(|_| StorageError::corrupt("negative count"))?,
             last_message: Some(row.log_id(8)?).filter(|id| *id > LogId::MIN),
             settings: row.bytes(9)?,
         })

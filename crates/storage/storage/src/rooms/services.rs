@@ -1,30 +1,31 @@
-//! Services for chat rooms. Every host has a main one, and may have further ones at other subdomains.
+//! MUC services. Every host has a main service and may have additional ones on other subdomains.
 //!
-//! The column `rooms.name` has the localpart of a room of the main service. For the others, the subdomain and a slash come
-//! first. No localpart has a slash. So the names stay unique, and programs that know only the main service skip the rest.
+//! The `rooms.name` column holds `localpart` for the main service and `subdomain/localpart` for the others. Localparts
+//! cannot contain a slash, so names remain unique, and releases that support only the main service ignore the other
+//! rooms.
 
 use super::Rooms;
 use crate::accounts::prefix_bounds;
 use crate::db::{Row, Sql, args};
 use crate::{HostId, StorageError};
 
-/// A service for chat rooms. A [`HostId`] converts to the main one of that host.
+/// Identifies a MUC service. A [`HostId`] converts to that host's main service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomService {
-    /// The host.
+    /// The host that the service belongs to.
     pub host: HostId,
-    /// First part of its domain; empty for the main service, whose domain can change.
+    /// The leading part of the service's domain. Empty for the main service, whose domain can change.
     pub subdomain: String,
 }
 
-/// Settings of a further service for chat rooms.
+/// Settings of an additional MUC service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RoomServiceConfig {
-    /// First part of its domain.
+    /// The leading part of the service's domain.
     pub subdomain: String,
-    /// Name for people; may be empty.
+    /// Human-readable name; may be empty.
     pub title: String,
-    /// Whether service discovery leaves it out.
+    /// Whether the service is hidden from service discovery.
     pub is_hidden: bool,
     /// Whether only administrators can create rooms.
     pub is_restricted: bool,
@@ -38,7 +39,7 @@ impl From<HostId> for RoomService {
 }
 
 impl RoomService {
-    /// Value of `rooms.name` for the room with this localpart.
+    /// Returns the `rooms.name` value for a localpart on this service.
     pub(super) fn key(&self, localpart: &str) -> String {
         match self.subdomain.as_str() {
             "" => localpart.to_owned(),
@@ -46,20 +47,21 @@ impl RoomService {
         }
     }
 
-    /// Splits a value of `rooms.name` into the subdomain and the localpart.
+    /// Splits a `rooms.name` value into subdomain and localpart.
     #[must_use]
     pub fn split_key(key: &str) -> (&str, &str) {
         key.split_once('/').unwrap_or(("", key))
     }
 
-    /// Parameters for `of_service!`, for the rooms after the one with this localpart.
+    /// Returns the `of_service!` parameters that select the rooms after the localpart `after`.
     pub(super) fn range(&self, after: &str) -> [String; 3] {
         [self.key(after), prefix_bounds(&self.key("")).1, self.key("%/%")]
     }
 }
 
-/// Condition for the rooms `r` of a service. Parameters: the host, and [`RoomService::range`].
-/// With `<`, SQLite would not use the index of the public rooms.
+/// Matches the rooms `r` that belong to a service. Parameters: the host, then [`RoomService::range`].
+///
+/// The upper bound is negated because a plain `<` keeps SQLite from using the public room index.
 macro_rules! of_service {
     () => {
         "r.host_id = ? AND r.name > ? AND NOT (r.name >= ?) AND r.name NOT LIKE ? AND r.destroyed_at IS NULL "
@@ -83,7 +85,7 @@ impl RoomServiceConfig {
 }
 
 impl Rooms {
-    /// Adds a further service to a host, or changes it. All nodes are notified.
+    /// Creates or updates an additional service on a host, and notifies all nodes.
     #[crate::boxed]
     pub async fn set_service(&self, host: HostId, service: &RoomServiceConfig) -> Result<(), StorageError> {
         const SET: Sql = Sql::differing(
@@ -99,7 +101,7 @@ impl Rooms {
         self.db.change_host(SET, values).await.map(drop)
     }
 
-    /// Removes a further service. Returns `false` if there is none. All nodes are notified.
+    /// Removes an additional service and notifies all nodes. Returns `false` if it does not exist.
     #[crate::boxed]
     pub async fn remove_service(&self, host: HostId, subdomain: &str) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM room_services WHERE host_id = ? AND subdomain = ?";

@@ -1,6 +1,6 @@
-//! Visits: who was in a room, and when. Only administrators read them.
+//! Room visit history: when each occupant joined and left. Visible only to administrators.
 //!
-//! The visits of a room that has ended move to a table of their own, where the address of the room finds them.
+//! When a room is destroyed, its visits move to a separate table that is keyed by host and room name.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -10,91 +10,92 @@ use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{Cutoff, HostId, StorageError};
 
-/// Number of visits that are deleted or moved in one step.
+/// Number of visits deleted or moved per batch.
 const DELETE_STEP: i64 = 1000;
 
-/// A person in a room.
+/// An occupant, as identified in the visit history.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RoomVisitor {
-    /// Bare JID.
+    /// The user's bare JID.
     pub jid: String,
-    /// Nickname.
+    /// The user's room nickname.
     pub nick: String,
 }
 
-/// A change of the people in a room.
+/// A change in a room's occupancy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VisitorsChange {
-    /// The room.
+    /// The affected room.
     pub room: RoomNumber,
     /// Time of the change.
     pub at: Timestamp,
-    /// The people.
+    /// The affected occupants.
     pub users: RoomVisitors,
 }
 
-/// People who enter, leave or are in a room.
+/// A join, a leave or a full occupancy snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoomVisitors {
-    /// Somebody enters.
+    /// An occupant joined.
     Entered(RoomVisitor),
-    /// Somebody leaves.
+    /// An occupant left.
     Left(RoomVisitor),
-    /// These people are there, and nobody else.
+    /// The complete list of current occupants.
     Present(Vec<RoomVisitor>),
 }
 
-/// A visit.
+/// One occupant's stay in a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomVisit {
-    /// Position in the list, for [`VisitFilter::before`]. It is negative in the table for rooms that have ended.
+    /// Pagination cursor for [`VisitFilter::before`]. Negative for visits from the table of destroyed rooms.
     pub id: i64,
-    /// The person.
+    /// The occupant's JID and nickname.
     pub visitor: RoomVisitor,
-    /// Beginning.
+    /// When the occupant joined.
     pub entered_at: Timestamp,
-    /// End; `None` while the person is there.
+    /// When the occupant left, or `None` if still present.
     pub left_at: Option<Timestamp>,
-    /// Whether the room has ended. A later one may have its address.
+    /// Whether the room has been destroyed. A newer room may have the same JID.
     pub has_room_ended: bool,
 }
 
-/// The address of a room that has ended, and whose visits are still kept.
+/// A destroyed room whose visits are still retained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastRoom {
     /// Subdomain and localpart: see [`RoomService::split_key`].
     pub key: String,
-    /// End of its last visit.
+    /// When the last visit ended.
     pub left_at: Timestamp,
 }
 
-/// Selection of a room's visits.
+/// Filter for a room's visits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VisitFilter {
-    /// Only visits of this bare JID; empty: of everybody.
+    /// Only visits by this bare JID. An empty string matches all users.
     pub jid: String,
-    /// Only visits that had not ended at this time.
+    /// Only visits that had not ended by this time.
     pub since: Option<Timestamp>,
     /// Only visits that began before this time.
     pub until: Option<Timestamp>,
-    /// Only visits that come after the one with this ID in the list.
+    /// Pagination cursor: only visits listed after the one with this ID.
     pub before: Option<i64>,
 }
 
 impl Rooms {
-    /// Interval at which a room confirms who is there. Without that, the visits have ended: the server has stopped.
+    /// How often a room confirms its current occupants. If confirmations stop, the node is presumed down and the visits
+    /// are treated as ended.
     pub const VISIT_INTERVAL: Duration = Duration::from_secs(300);
 
-    /// Stores changes of the people in rooms, in one transaction. Those of deleted rooms are left out.
+    /// Records occupancy changes in a single transaction, skipping rooms that have been deleted.
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
-        // The last changes of a room come after its destruction.
+        // Destroyed rooms must match, since a room's final changes arrive after its destruction.
         const LOCK: Sql = Sql::of_each(
             "SELECT id FROM rooms WHERE id = ?",
             "SELECT id FROM rooms WHERE id = ? FOR KEY SHARE",
             "SELECT id FROM rooms WHERE id = ? LOCK IN SHARE MODE",
         );
-        // Every transaction locks rooms in the same order, so that two never wait for each other.
+        // Lock rooms in a consistent order to avoid deadlocks.
         let mut changes: Vec<_> = changes.iter().collect();
         changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;
@@ -111,7 +112,8 @@ impl Rooms {
         tx.commit().await
     }
 
-    /// Reads the visits of the room with this localpart, and then those of earlier rooms with it. The latest come first.
+    /// Returns the visits to the room with this localpart, followed by those to earlier rooms of the same name, newest
+    /// first.
     #[crate::boxed]
     pub async fn visits(
         &self,
@@ -147,6 +149,7 @@ impl Rooms {
             jid,
             limit
         ];
+
         let confirmed_since = self.clock.now() - CONFIRMATION_TIME;
         let mut visits = Vec::new();
         for row in self.db.rows(PRESENT, values).await? {
@@ -154,13 +157,14 @@ impl Rooms {
             let has_room_ended = row.maybe_int(6)?.is_some();
             // A visit that was not confirmed in time has ended.
             let is_present = row.flag(5)? && !has_room_ended && row.time(4)? >= confirmed_since;
-            let left_at = visit.left_at.filter(|_| !is_present);
+            let left_at = if is_present { None } else { visit.left_at };
             visits.push(RoomVisit {
                 left_at,
                 has_room_ended,
                 ..visit
             });
         }
+
         let before = if before < 0 { before.saturating_neg() } else { i64::MAX };
         let rest = limit - i64::try_from(visits.len()).unwrap_or(limit);
         for row in self
@@ -174,7 +178,7 @@ impl Rooms {
         Ok(visits)
     }
 
-    /// Finds the rooms of a host that have ended and have visits, by a part of their keys. The last visited come first.
+    /// Lists a host's destroyed rooms that have visits and whose key contains `text`, most recently visited first.
     #[crate::boxed]
     pub async fn past_rooms(&self, host: HostId, text: &str, limit: u32) -> Result<Vec<PastRoom>, StorageError> {
         macro_rules! find {
@@ -197,7 +201,7 @@ impl Rooms {
         rows.iter().map(read).collect()
     }
 
-    /// Moves the visits of a destroyed room to those of rooms that have ended. Works in small steps.
+    /// Moves a destroyed room's visits to `past_room_visits` in small batches.
     pub(super) async fn move_visits(&self, room: RoomNumber) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::locking("SELECT id FROM rooms WHERE id = ?");
         const LAST: &str =
@@ -208,7 +212,8 @@ impl Rooms {
         const DELETE: &str = "DELETE FROM room_visits WHERE room_id = ? AND id <= ?";
         loop {
             let mut tx = self.db.begin().await?;
-            // Waits until `record_visits` has left the room. Otherwise both would lock the same visits in different orders.
+            // Wait for `record_visits` to release the room, or the two could deadlock by locking the same visits in
+            // different orders.
             tx.row(LOCK, args![room.get()]).await?;
             let last = tx.row(LAST, args![room.get(), DELETE_STEP]).await?;
             let Some(last) = last.map_or(Ok(None), |row| row.maybe_int(0))? else {
@@ -221,8 +226,8 @@ impl Rooms {
         }
     }
 
-    /// Deletes visits that ended before this time. Returns their number. Works in small
-    /// steps, and may be cancelled between them.
+    /// Deletes visits that ended before the cutoff and returns the number deleted. Runs in small batches and can safely
+    /// be canceled between them.
     #[crate::boxed]
     pub async fn delete_visits(&self, before: Cutoff) -> Result<u64, StorageError> {
         const PRESENT: Sql = Sql::differing(
@@ -243,10 +248,10 @@ impl Rooms {
     }
 }
 
-/// Time for which a confirmation counts: one may be late.
+/// How long a confirmation remains valid. Allows for the next one being late.
 const CONFIRMATION_TIME: Duration = Rooms::VISIT_INTERVAL.saturating_mul(2);
 
-/// Begins a visit. An earlier one has ended, even if that was not stored.
+/// Opens a visit, first closing any earlier one whose end was never recorded.
 async fn enter(
     tx: &mut Transaction,
     room: RoomNumber,
@@ -275,8 +280,8 @@ async fn leave(
     tx.execute(LEAVE, values).await.map(|_| ())
 }
 
-/// Ends the visits of people who are not there any more, at the time of their last confirmation, and begins those that
-/// are missing.
+/// Reconciles open visits with the current occupants. Closes the visits of absent users as of their last confirmation,
+/// and opens any that are missing.
 async fn confirm(
     tx: &mut Transaction,
     room: RoomNumber,
@@ -306,7 +311,7 @@ async fn confirm(
 }
 
 impl RoomVisit {
-    /// Reads a row as a visit of a room that has ended.
+    /// Decodes a row as a finished visit to a destroyed room. Callers override those fields for live rooms.
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,

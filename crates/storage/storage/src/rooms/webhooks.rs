@@ -1,4 +1,4 @@
-//! Incoming webhooks: secret addresses at which programs post to a room. Only hashes of the secrets are stored.
+//! Incoming webhooks: secret URLs that let integrations post to a room. Only hashes of the secrets are stored.
 
 use jiff::Timestamp;
 
@@ -6,12 +6,12 @@ use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{HostId, Parent, StorageError};
 
-/// The room of an incoming webhook.
+/// The room that an incoming webhook posts to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebhookRoom {
     /// Name of the webhook.
     pub name: String,
-    /// The service that has the room.
+    /// The MUC service that contains the room.
     pub service: RoomService,
     /// Localpart of the room.
     pub localpart: String,
@@ -20,16 +20,16 @@ pub struct WebhookRoom {
 /// An incoming webhook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRoomWebhook {
-    /// Its name.
+    /// Webhook name, unique within the room.
     pub name: String,
-    /// When it got its secret.
+    /// When the current secret was issued.
     pub created_at: Timestamp,
-    /// Whether it is [disabled](crate::GrantOutcome::Disable) because its creator's access has ended.
+    /// Whether the webhook is [disabled](crate::GrantOutcome::Disable) because its creator lost access.
     pub is_disabled: bool,
 }
 
 impl Rooms {
-    /// The incoming webhooks of a room, sorted by name.
+    /// Returns a room's incoming webhooks, ordered by name.
     #[crate::boxed]
     pub async fn webhooks(&self, room: RoomNumber) -> Result<Vec<StoredRoomWebhook>, StorageError> {
         const LIST: &str = "SELECT name, created_at, is_disabled FROM room_webhooks WHERE room_id = ? ORDER BY name";
@@ -44,7 +44,7 @@ impl Rooms {
         rows.iter().map(read).collect()
     }
 
-    /// Adds an incoming webhook, or gives it another secret. Its name has at most 255 bytes.
+    /// Creates an incoming webhook or rotates its secret. `name` must be at most 255 bytes.
     #[crate::boxed]
     pub async fn put_webhook(
         &self,
@@ -74,14 +74,14 @@ impl Rooms {
         tx.commit().await
     }
 
-    /// Removes an incoming webhook. Returns `false` if there is none.
+    /// Removes an incoming webhook. Returns `false` if it does not exist.
     #[crate::boxed]
     pub async fn remove_webhook(&self, room: RoomNumber, name: &str) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM room_webhooks WHERE room_id = ? AND name = ?";
         Ok(self.db.execute(REMOVE, args![room.get(), name]).await? > 0)
     }
 
-    /// Finds the room of a secret, unless the webhook is disabled or the room destroyed.
+    /// Looks up a webhook's room by secret hash. Returns `None` if the webhook is disabled or the room destroyed.
     #[crate::boxed]
     pub async fn find_webhook(&self, secret_hash: &[u8]) -> Result<Option<WebhookRoom>, StorageError> {
         const FIND: &str = "SELECT w.name, r.host_id, r.name FROM room_webhooks w JOIN rooms r ON r.id = w.room_id \

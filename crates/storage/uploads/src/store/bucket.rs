@@ -1,4 +1,4 @@
-//! A bucket on a server with the protocol of S3: that of the uploaded files, or another one for backups.
+//! Client for S3-compatible buckets, used for both uploaded files and backups.
 
 use std::{ops::Range, sync::Arc};
 
@@ -8,36 +8,36 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt, path::Path};
 use super::{ObjectWriter, StoreError, s3_client};
 use crate::{Content, Files, S3Settings};
 
-/// A client for one bucket. Clones share it.
+/// Cloneable client for one bucket.
 #[derive(Clone)]
 pub struct Bucket(pub(super) Arc<dyn ObjectStore>);
 
-/// Writes one object, of at most 10,000 parts of 5 MiB.
+/// Writes a single object, consisting of up to 10,000 parts of 5 MiB each.
 pub struct BucketWriter(ObjectWriter);
 
 impl Files {
-    /// A client for any bucket.
+    /// Creates a client for an arbitrary bucket.
     ///
     /// # Errors
-    /// If the settings are not valid.
+    /// Fails if the settings are invalid.
     pub fn bucket(&self, settings: &S3Settings) -> Result<Bucket, StoreError> {
         Ok(Bucket(Arc::new(s3_client(settings, &self.inner.stores.tls)?)))
     }
 
-    /// Begins to write an object to a bucket.
+    /// Opens a writer for an object in `bucket`.
     ///
     /// # Errors
-    /// If there is no place for temporary files.
+    /// Fails if a temporary file cannot be created.
     pub fn write_to_bucket(&self, bucket: Bucket, name: &str) -> Result<BucketWriter, StoreError> {
         Ok(BucketWriter(self.inner.stores.write_object(bucket, name, None)?))
     }
 }
 
 impl Bucket {
-    /// Reads a part of an object.
+    /// Streams a byte range of an object.
     ///
     /// # Errors
-    /// If there is no such object, or the server does not answer.
+    /// Fails if the object does not exist or the S3 server is unreachable.
     #[crate::boxed]
     pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Content, StoreError> {
         let options = GetOptions::new().with_range(Some(range));
@@ -45,10 +45,10 @@ impl Bucket {
         Ok(found.into_stream().map(|bytes| bytes.map_err(StoreError::from)).boxed())
     }
 
-    /// Deletes an object. It is no error if there is none.
+    /// Deletes an object. Succeeds if it does not exist.
     ///
     /// # Errors
-    /// If the server refuses, or does not answer.
+    /// Fails if the S3 server is unreachable or rejects the request.
     #[crate::boxed]
     pub async fn delete(&self, name: &str) -> Result<(), StoreError> {
         match self.0.delete(&Path::from(name)).await {
@@ -59,25 +59,25 @@ impl Bucket {
 }
 
 impl BucketWriter {
-    /// Adds the next bytes.
+    /// Appends the next chunk.
     ///
     /// # Errors
-    /// If the server refuses them. Call [`Self::abort`] then.
+    /// Fails if the S3 server rejects the data, in which case the caller should call [`Self::abort`].
     #[crate::boxed]
     pub async fn put(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.0.put(bytes).await
     }
 
-    /// Makes the object readable.
+    /// Completes the upload and makes the object readable.
     ///
     /// # Errors
-    /// If the server refuses it.
+    /// Fails if the S3 server rejects the object.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), StoreError> {
         self.0.finish().await
     }
 
-    /// Deletes the parts that were sent.
+    /// Aborts the upload and deletes any parts already sent.
     #[crate::boxed]
     pub async fn abort(self) {
         self.0.abort().await;

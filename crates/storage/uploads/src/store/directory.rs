@@ -1,4 +1,4 @@
-//! Contents in a directory, as files.
+//! Content store backed by a directory, with one file per upload.
 
 use std::{
     ffi::OsStr,
@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use super::{READ_BYTES, StoreError, file_writer::FileWriter};
 use crate::Content;
 
-/// A directory for contents. It is created when it is needed.
+/// The store's root directory, created on demand.
 pub(super) struct Directory(PathBuf);
 
 impl Directory {
@@ -24,25 +24,25 @@ impl Directory {
         Self(path)
     }
 
-    /// Deletes all contents.
+    /// Deletes the directory and everything in it.
     pub(super) fn clear(&self) -> io::Result<()> {
         ignore_missing(fs::remove_dir_all(&self.0))
     }
 
-    /// Begins to write a content.
+    /// Opens a writer for a new file.
     pub(super) fn write(&self, id: &str) -> io::Result<FileWriter> {
         self.create()?;
         FileWriter::create(self.draft(id)?, self.file(id)?)
     }
 
-    /// Creates a file without a name. Nothing stays of it, even if the server is killed. The system's directory for
-    /// temporary files is not used, because it is often in memory.
+    /// Creates an anonymous file, which leaves nothing behind even if the process is killed. Avoids the system's
+    /// temporary directory because that is often memory-backed.
     pub(super) fn temporary_file(&self) -> io::Result<File> {
         self.create()?;
         tempfile::tempfile_in(&self.0)
     }
 
-    /// Reads a part of a content.
+    /// Streams a byte range of a file.
     pub(super) async fn read(&self, id: &str, range: Range<u64>) -> io::Result<Content> {
         Ok(read_parts(self.open(id).await?, range))
     }
@@ -52,7 +52,7 @@ impl Directory {
         Ok(file.into_std().await)
     }
 
-    /// Deletes a content, and what a server that was killed has left of its upload. It is no error if there is none.
+    /// Deletes a file, including any partial upload left behind by a crash. Succeeds if neither exists.
     pub(super) async fn delete(&self, id: &str) -> io::Result<()> {
         ignore_missing(tokio::fs::remove_file(self.file(id)?).await)?;
         ignore_missing(tokio::fs::remove_file(self.draft(id)?).await)
@@ -62,7 +62,7 @@ impl Directory {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)
     }
 
-    /// The file of a content. An id from a damaged backup could be a path to another directory.
+    /// Returns the path for a file ID. Rejects path traversal, since the ID may come from a corrupt backup.
     fn file(&self, id: &str) -> io::Result<PathBuf> {
         if Path::new(id).file_name() != Some(OsStr::new(id)) {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -70,7 +70,7 @@ impl Directory {
         Ok(self.0.join(id))
     }
 
-    /// The file of a content that is not complete yet.
+    /// Returns the path used while a file is still being written.
     fn draft(&self, id: &str) -> io::Result<PathBuf> {
         self.file(&format!("{id}#1"))
     }
@@ -83,7 +83,7 @@ fn ignore_missing(deleted: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Reads a part of a file. The buffer is used again, unless the connection still sends from it.
+/// Streams a byte range in chunks, reusing the buffer unless the connection still holds the previous chunk.
 fn read_parts(file: File, range: Range<u64>) -> Content {
     let parts = stream::try_unfold((file, Bytes::new(), range), |(file, sent, range)| async move {
         if range.is_empty() {
@@ -100,9 +100,9 @@ fn read_parts(file: File, range: Range<u64>) -> Content {
     parts.boxed()
 }
 
-/// Fills the buffer with the bytes from this position on. The buffer becomes shorter if only its beginning is in memory.
+/// Fills `buffer` from `position` onward. Truncates the buffer if only a prefix is in the page cache.
 async fn fill(file: File, mut buffer: BytesMut, position: u64) -> io::Result<(File, BytesMut)> {
-    // Most files are in memory. To read them on another thread would take longer than the reading itself.
+    // Most files are in the page cache, where handing off to a blocking thread would cost more than the read itself.
     #[cfg(target_os = "linux")]
     if let Some(length @ 1..) = read_cached(&file, &mut buffer, position) {
         buffer.truncate(length);
@@ -151,7 +151,7 @@ mod tests {
         }
     }
 
-    /// Hundreds of clients may begin a download and not read it.
+    /// Hundreds of clients may start a download and then stall.
     #[tokio::test]
     async fn a_download_has_one_small_buffer() {
         let place = tempfile::tempdir().unwrap();

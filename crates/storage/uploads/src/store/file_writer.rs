@@ -1,4 +1,5 @@
-//! Writes a file. It gets its name when all of it is on the disk, so nobody ever reads a part of it.
+//! Atomic file writer. A file is renamed into place only after it is fully on disk, so readers never see partial
+//! contents.
 
 use std::{
     fs::{self, File},
@@ -10,27 +11,27 @@ use std::{
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// Bytes that are written at once.
+/// Size of each write.
 const PART_BYTES: usize = 256 * 1024;
-/// Bytes after which the disk begins to store them. Otherwise it does nothing until the file is complete.
+/// Number of bytes between writeback hints. Without them, the disk would sit idle until the file is complete.
 #[cfg(target_os = "linux")]
 const FLUSH_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Writes a file in parts. While one is written, the next one arrives.
+/// Double-buffered file writer that receives the next part while writing the previous one.
 pub(crate) struct FileWriter {
     draft: PathBuf,
     path: PathBuf,
     file: Arc<File>,
-    /// Position of the next part.
+    /// File offset of `part`.
     position: u64,
-    /// The next part.
+    /// The buffer being filled.
     part: Vec<u8>,
-    /// Writes the part before it, and returns the memory.
+    /// The in-flight write of the previous part, which returns its buffer for reuse.
     writing: Option<JoinHandle<io::Result<Vec<u8>>>>,
 }
 
 impl FileWriter {
-    /// Begins a file, which has the first path until it is complete, and then the second one.
+    /// Creates a file at `partial_path`, to be renamed to `path` when complete.
     pub(super) fn create(draft: PathBuf, path: PathBuf) -> io::Result<Self> {
         Ok(Self {
             file: Arc::new(File::create(&draft)?),
@@ -54,7 +55,7 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Gives the file its name. It survives a failure of the power from then on.
+    /// Syncs the file and renames it into place. Once this returns, the file survives a power failure.
     pub(super) async fn finish(mut self) -> io::Result<()> {
         self.written().await?;
         let finishing = spawn_blocking(move || {
@@ -66,7 +67,7 @@ impl FileWriter {
         finishing.await.map_err(io::Error::other)?
     }
 
-    /// Begins to write the part when the one before it is written.
+    /// Waits for the previous write, then starts writing the current part in the background.
     async fn write_part(&mut self) -> io::Result<()> {
         let memory = self.written().await?;
         let (file, start) = (Arc::clone(&self.file), self.position);
@@ -81,7 +82,7 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Waits until the last part is written, and returns its memory.
+    /// Waits for the in-flight write, if any, and returns an empty buffer for reuse.
     async fn written(&mut self) -> io::Result<Vec<u8>> {
         match self.writing.take() {
             Some(writing) => writing.await.map_err(io::Error::other)?,
@@ -90,7 +91,7 @@ impl FileWriter {
     }
 }
 
-/// Lets the disk store the last [`FLUSH_BYTES`] before this position, if that many are new. Does not wait for it.
+/// Starts asynchronous writeback of the preceding [`FLUSH_BYTES`] whenever `end` reaches a multiple of that size.
 #[cfg(target_os = "linux")]
 fn begin_flush(file: &File, end: u64) {
     use std::num::NonZeroU64;
@@ -98,8 +99,8 @@ fn begin_flush(file: &File, end: u64) {
     use rustix::fs::{Advice, fadvise};
 
     if end.is_multiple_of(FLUSH_BYTES) {
-        // After this advice, Linux writes the bytes to the disk. It also keeps them in memory, because they are not
-        // written yet. If it refuses, only the end of the upload takes longer.
+        // `DONTNEED` makes Linux start writeback, but the pages stay cached because they are still dirty. A failure
+        // merely slows down the final sync.
         let _ = fadvise(file, end - FLUSH_BYTES, NonZeroU64::new(FLUSH_BYTES), Advice::DontNeed);
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP client, as `object_store` needs it for a server with the protocol of S3.
+//! Adapts Hearth's HTTP client for `object_store`'s S3 backend.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use object_store::{
     },
 };
 
-/// Time for a request, until the head of the response. A part of a file is sent in it.
+/// Timeout for receiving the response headers, including the time needed to upload one part.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]

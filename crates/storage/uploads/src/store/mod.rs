@@ -1,12 +1,8 @@
-//! Stores for the contents of files. A content has the id of its file as its name, so no name that a user chose reaches
-//! a path.
+//! Storage backends for file contents. Contents are keyed by file ID, so user-supplied names never end up in a path.
 //!
-//! | store | module |
-//! |---|---|
-//! | a directory | `directory`, `file_writer` |
-//! | the database | `pieces` |
-//! | a server with the protocol of S3, by `object_store` | here, `object_writer`; its HTTP client is in `http` |
-//! | another bucket, for backups | `bucket` |
+//! - `directory`, `file_writer`: a directory on disk
+//! - `chunks`: the database
+//! - `bucket`, `object_writer`, `http`: S3-compatible buckets via `object_store`, also used for backups
 
 mod bucket;
 mod directory;
@@ -30,37 +26,37 @@ pub(crate) use object_writer::PARTS;
 use object_writer::{ObjectWriter, PartPermits};
 use pieces::{PieceReader, PieceWriter};
 
-/// Size of one read for a download, in bytes: one TLS record. Connections send no more at once, so a larger read stays in
-/// memory while a client does not read.
+/// Download read size: one TLS record. A connection sends no more than this at a time, so a larger read would only tie
+/// up memory while a client stalls.
 const READ_BYTES: usize = 16 * 1024;
-/// Time for repeated attempts of a request to S3.
+/// How long to keep retrying an S3 request.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Error of a store.
+/// Error from a content store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The store for objects failed, or is not configured.
-    #[error("{}", without_ids(&.0.to_string()))]
+    /// The object store failed or is not configured.
+    #[error("{}", redact_ids(&.0.to_string()))]
     Objects(#[from] object_store::Error),
-    /// The directory failed.
+    /// A file system operation failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The store needs a property that is not set.
+    /// A required property is not set.
     #[error("the property {0} is not set")]
     NotSet(&'static str),
-    /// The database failed.
+    /// A database operation failed.
     #[error("{0}")]
     Storage(#[from] StorageError),
-    /// A content is not complete.
-    #[error("a part of the file is missing")]
+    /// The file's contents are incomplete.
+    #[error("part of the file is missing")]
     Incomplete,
-    /// Timeout while a part waited for its turn to be sent to S3.
-    #[error("the S3 server is too slow to take all uploads")]
+    /// A part timed out while queued for upload to S3.
+    #[error("the S3 server cannot keep up with uploads")]
     TooSlow,
 }
 
-/// Removes the ids of files from a text. Errors of S3 have them, and whoever reads one in the log can download its file.
-fn without_ids(text: &str) -> String {
+/// Redacts file IDs from an S3 error message, since anyone who reads an ID in the log could download the file.
+fn redact_ids(text: &str) -> String {
     const ID_DIGITS: usize = 32;
     let words = text.split_inclusive(|character: char| !character.is_ascii_alphanumeric());
     let words = words.map(|word| {
@@ -73,7 +69,8 @@ fn without_ids(text: &str) -> String {
     words.collect()
 }
 
-/// All stores. New contents go to one of them; old ones are read where they are.
+/// Dispatches to the content stores. New files go to the configured store, and existing ones are read from wherever
+/// they were written.
 pub(crate) struct Stores {
     storage: Storage,
     settings: Arc<ArcSwap<Settings>>,
@@ -81,11 +78,11 @@ pub(crate) struct Stores {
     piece_reader: PieceReader,
     part_permits: PartPermits,
     tls: TlsSource,
-    /// The client for S3, with the settings that it was made from.
+    /// The cached S3 client and the settings it was built from.
     s3: Mutex<Option<(S3Settings, Bucket)>>,
 }
 
-/// Writes one content.
+/// Writes a file's contents to one of the stores.
 pub(crate) enum Writer {
     File(FileWriter),
     Object(Box<ObjectWriter>),
@@ -105,7 +102,7 @@ impl Stores {
         }
     }
 
-    /// The place for new contents.
+    /// Resolves the configured store choice to a concrete location.
     pub(crate) fn place(&self, choice: StoreChoice) -> FilePlace {
         match choice {
             StoreChoice::Auto if self.storage.kind() == DatabaseKind::Sqlite => FilePlace::Directory,
@@ -115,12 +112,12 @@ impl Stores {
         }
     }
 
-    /// Deletes all contents in the directory.
+    /// Deletes everything in the directory store.
     pub(crate) fn clear_directory(&self) -> io::Result<()> {
         self.directory.clear()
     }
 
-    /// Begins to write a content. `account` uploads it; `None` if it comes from a backup.
+    /// Opens a writer for a file. `account` is the uploader, or `None` when restoring from a backup.
     pub(crate) fn write(&self, place: FilePlace, id: &str, account: Option<AccountId>) -> Result<Writer, StoreError> {
         Ok(match place {
             FilePlace::Directory => Writer::File(self.directory.write(id)?),
@@ -134,7 +131,7 @@ impl Stores {
         Ok(ObjectWriter::new(bucket.0, name, permits, account, temporary))
     }
 
-    /// Reads a part of a content.
+    /// Streams a byte range of a file.
     pub(crate) async fn read(&self, place: FilePlace, id: &str, range: Range<u64>) -> Result<Content, StoreError> {
         Ok(match place {
             FilePlace::Directory => self.directory.read(id, range).await?,
@@ -143,7 +140,7 @@ impl Stores {
         })
     }
 
-    /// Deletes a content. It is no error if there is none.
+    /// Deletes a file's contents. Succeeds if they do not exist.
     pub(crate) async fn delete(&self, place: FilePlace, id: &str) -> Result<(), StoreError> {
         match place {
             FilePlace::Directory => self.directory.delete(id).await?,
@@ -181,7 +178,7 @@ fn s3_client(settings: &S3Settings, tls: &TlsSource) -> object_store::Result<obj
         .with_bucket_name(&settings.bucket)
         .with_access_key_id(&settings.access_key)
         .with_secret_access_key(&settings.secret)
-        // Not every server can delete several objects at once, and that is not needed here.
+        // Not all S3-compatible servers support bulk deletes, and we do not need them.
         .with_disable_bulk_delete(true)
         .with_retry(retry)
         .with_http_connector(http::Client(transport::http_client::Client::new(Arc::clone(tls))));
@@ -200,7 +197,7 @@ impl Writer {
         }
     }
 
-    /// Makes the content readable.
+    /// Finishes writing and makes the file readable.
     pub(crate) async fn finish(self) -> Result<(), StoreError> {
         match self {
             Self::File(writer) => Ok(writer.finish().await?),
@@ -209,7 +206,7 @@ impl Writer {
         }
     }
 
-    /// Ends a content that is not complete. What is left of it is deleted with its file.
+    /// Abandons an incomplete write. Any leftover data is removed when the file is deleted.
     pub(crate) async fn abort(self) {
         if let Self::Object(writer) = self {
             writer.abort().await;

@@ -1,7 +1,7 @@
-//! Writes a content to a server with the protocol of S3.
+//! Multipart uploads to an S3-compatible bucket.
 //!
-//! S3 takes no parts below 5 MiB, and a client decides how long it takes to send so much. So a part grows in a temporary
-//! file. It is in memory only while it is sent to S3.
+//! S3 requires parts of at least 5 MiB, which a slow client may take a long time to send. Each part is therefore
+//! spooled to a temporary file, and held in memory only while being sent to S3.
 
 use std::{io, mem, sync::Arc, time::Duration};
 
@@ -16,29 +16,29 @@ use tokio::{
 
 use super::StoreError;
 
-/// Bytes that are sent to S3 at once. It takes no smaller parts, except the last one.
+/// Part size. This is S3's minimum for every part except the last.
 const PART_BYTES: usize = 5 * 1024 * 1024;
-/// Bytes that are written to a temporary file, or read from it, at once. Each upload has a buffer of this size.
+/// Size of the per-upload buffer for temporary file I/O.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// Parts that are in memory at the same time.
+/// Maximum number of parts in memory at a time.
 const PARTS_MAX: usize = 8;
-/// Parts of one account among them.
+/// Maximum number of parts in memory per account.
 const PARTS_OF_ACCOUNT_MAX: usize = 1;
-/// Time that a part may wait until others are sent.
+/// How long a part may wait for a permit.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const PARTS: Limit = Limit {
     name: "files_s3_parts",
-    subject: "Parts of uploads that are being sent to S3",
+    subject: "Concurrent S3 part uploads",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(PARTS_MAX)),
         ("account", Bound::Fixed(PARTS_OF_ACCOUNT_MAX)),
     ],
-    excess: "The upload waits, and fails if that takes long.",
+    excess: "The upload is queued, and fails if it waits too long.",
 };
 
-/// Permits to have a part in memory, by account.
+/// Permits for holding a part in memory, keyed by account.
 #[derive(Clone)]
 pub(super) struct PartPermits(Budget<Option<AccountId>>);
 
@@ -67,7 +67,7 @@ pub(crate) struct ObjectWriter {
 }
 
 impl ObjectWriter {
-    /// Begins the object with this id. `temporary` is an empty file.
+    /// Creates a writer for the object `id`. `temporary` must be an empty file.
     pub(super) fn new(
         store: Arc<dyn ObjectStore>,
         id: &str,
@@ -97,7 +97,7 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// Makes the object readable. If that fails, its parts are deleted.
+    /// Completes the upload and makes the object readable. Aborts the upload on failure.
     pub(super) async fn finish(mut self) -> Result<(), StoreError> {
         let completed = self.complete().await;
         if completed.is_err() {
@@ -106,12 +106,12 @@ impl ObjectWriter {
         completed
     }
 
-    /// Deletes the parts that were sent. Otherwise S3 keeps them, and nobody can see them.
+    /// Deletes any parts already sent, which S3 would otherwise retain invisibly.
     pub(super) async fn abort(self) {
         if let Some(mut upload) = self.upload
             && let Err(error) = upload.abort().await
         {
-            tracing::debug!(target: "files", %error, "could not abort an upload to the store");
+            tracing::debug!(target: "files", %error, "failed to abort S3 multipart upload");
         }
     }
 
@@ -125,7 +125,7 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// Sends the part in the temporary file. Returns the upload that has it.
+    /// Sends the spooled part, starting a multipart upload if necessary, and returns that upload.
     async fn send_part(&mut self) -> Result<&mut Box<dyn MultipartUpload>, StoreError> {
         let upload = match self.upload.take() {
             Some(upload) => upload,
@@ -138,7 +138,7 @@ impl ObjectWriter {
     }
 }
 
-/// The next part of an object, in a temporary file.
+/// An object's next part, spooled to a temporary file.
 struct Part {
     file: File,
     bytes: usize,
@@ -157,9 +157,9 @@ impl Part {
         Ok(())
     }
 
-    /// Reads the part into memory, and begins the next one.
+    /// Reads the part into memory and resets the file for the next one.
     async fn take(&mut self) -> io::Result<PutPayload> {
-        // The last write may still run. Only this call reports its error.
+        // The last write may still be in flight, and only a flush reports its error.
         self.file.flush().await?;
         self.file.rewind().await?;
         let mut content = vec![0; mem::take(&mut self.bytes)];

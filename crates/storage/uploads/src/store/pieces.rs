@@ -1,4 +1,4 @@
-//! Contents in the database, in pieces of equal size.
+//! Content store backed by the database, which holds each file as fixed-size chunks.
 
 use std::{ops::Range, sync::Arc};
 
@@ -9,17 +9,17 @@ use storage::{Files, PIECE_BYTES};
 use super::{READ_BYTES, StoreError};
 use crate::Content;
 
-/// Divided by the number of downloads, this gives the size of one read, in bytes. A read has at least [`READ_BYTES`], and
-/// at most one piece.
+/// Memory budget that is split evenly among active downloads to determine their read size. Each read is clamped between
+/// [`READ_BYTES`] and one chunk.
 const DOWNLOADS_BYTES: usize = 2 * 1024 * 1024;
 
-/// Writes a content piece by piece.
+/// Writes a file to the database one chunk at a time.
 pub(crate) struct PieceWriter {
     files: Files,
     id: String,
-    /// Number of the next piece.
+    /// Index of the chunk being filled.
     number: u64,
-    /// Bytes of the next piece.
+    /// Buffered data for that chunk.
     piece: Vec<u8>,
 }
 
@@ -60,12 +60,13 @@ impl PieceWriter {
     }
 }
 
-/// Reads contents. A download keeps what it has read until its client takes it. So the more downloads there are, the less
-/// each one reads at once.
+/// Streams files from the database.
+///
+/// Each download buffers its last read until the client consumes it, so reads shrink as the number of downloads grows.
 #[derive(Clone)]
 pub(super) struct PieceReader {
     files: Files,
-    /// Each download has a clone, so that they can be counted.
+    /// Cloned into each download, so that the reference count tracks how many are active.
     downloads: Arc<()>,
 }
 
@@ -77,7 +78,7 @@ impl PieceReader {
         }
     }
 
-    /// Reads a part of a content.
+    /// Streams a byte range of a file.
     pub(super) fn read(&self, id: &str, range: Range<u64>) -> Content {
         let parts = stream::try_unfold((self.clone(), id.to_owned(), range), |(reader, id, range)| async move {
             if range.is_empty() {
@@ -90,7 +91,7 @@ impl PieceReader {
         parts.boxed()
     }
 
-    /// Reads the beginning of a range, with one query.
+    /// Reads a prefix of `range` in a single query.
     async fn read_beginning(&self, id: &str, range: &Range<u64>) -> Result<Bytes, StoreError> {
         let share = (DOWNLOADS_BYTES / Arc::strong_count(&self.downloads)).max(READ_BYTES);
         let number = range.start / PIECE_BYTES as u64;
@@ -102,7 +103,7 @@ impl PieceReader {
     }
 }
 
-/// The part of a piece that begins at this position of the file.
+/// Intersects `range` with the chunk at file offset `position`, returning offsets relative to that chunk.
 fn part_of_piece(position: u64, range: &Range<u64>) -> Range<usize> {
     let within = |end: u64| {
         let offset = end.saturating_sub(position).min(PIECE_BYTES as u64);

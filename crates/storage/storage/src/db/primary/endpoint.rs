@@ -1,4 +1,4 @@
-//! One host of the database, and the questions that each new connection asks it.
+//! A single database endpoint, and the probes that each new connection runs against it.
 
 use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
@@ -6,33 +6,33 @@ use sqlx::postgres::PgConnectOptions;
 
 use crate::db::{Connection, encryption};
 
-/// Reads PostgreSQL's timeline in hexadecimal digits. The name of a WAL file begins with it.
+/// Selects PostgreSQL's timeline ID, which is the first eight hex digits of the current WAL file name.
 pub(super) const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
 
-/// One host of the URL.
+/// One of the database servers listed in the URL.
 #[derive(Debug, Clone)]
 pub(crate) enum Endpoint {
     Postgres {
         options: Box<PgConnectOptions>,
-        /// The URL says that a connection keeps its session, even if it leads through a pooler.
+        /// Whether the URL declares that session state is preserved, even through a pooler.
         keeps_session: bool,
     },
     Mysql(Box<MySqlConnectOptions>),
 }
 
-/// A new connection, and what its server has said of itself.
+/// A new connection and the replication state that its server reported.
 pub(super) struct Candidate {
     pub(super) index: usize,
     pub(super) connection: Connection,
     pub(super) is_writable: bool,
     pub(super) is_galera: bool,
-    /// PostgreSQL's number that grows with each promotion of a standby; 0 if it is not known.
+    /// PostgreSQL's timeline ID, which increases with each standby promotion, or 0 if unknown.
     pub(super) timeline: u32,
 }
 
 impl Candidate {
-    /// Whether commits have been waiting for a synchronous standby for seconds. Each of them keeps its connection at the
-    /// database, even after this side has closed it.
+    /// Returns whether commits have been waiting several seconds for a synchronous standby. Each such commit ties up a
+    /// server connection, even after we disconnect.
     pub(super) async fn has_stuck_commits(&mut self) -> Result<bool, sqlx::Error> {
         const STUCK: &str = "SELECT wait_event FROM pg_stat_activity WHERE wait_event = 'SyncRep' \
                              AND application_name = 'hearth' AND query_start < now() - interval '3 seconds' LIMIT 1";
@@ -41,7 +41,7 @@ impl Candidate {
 }
 
 impl Endpoint {
-    /// Connects. `index` is its position in the URL.
+    /// Connects and probes the server. `index` is this endpoint's position in the URL.
     pub(super) async fn open(&self, index: usize) -> Result<Candidate, sqlx::Error> {
         match self {
             Self::Postgres { options, keeps_session } => open_postgres(index, options, *keeps_session).await,
@@ -56,7 +56,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether it is reached by a Unix socket.
+    /// Returns whether this endpoint is a Unix socket.
     pub(crate) fn is_socket(&self) -> bool {
         self.host().starts_with('/')
             || match self {
@@ -65,7 +65,7 @@ impl Endpoint {
             }
     }
 
-    /// Host and port.
+    /// Formats the endpoint as `host:port`.
     pub(crate) fn address(&self) -> String {
         let port = match self {
             Self::Postgres { options, .. } => options.get_port(),
@@ -83,7 +83,8 @@ async fn open_postgres(
     options: &PgConnectOptions,
     keeps_session: bool,
 ) -> Result<Candidate, sqlx::Error> {
-    // A pooler does not pass on the parameters of a client's start. It sets them later, so they have another source.
+    // Poolers apply a client's startup parameters afterwards instead of forwarding them, so a `source` other than
+    // `client` reveals a pooler.
     const STATE: &str = "SELECT current_setting('transaction_read_only'), \
                          (SELECT source FROM pg_settings WHERE name = 'application_name')";
     let mut connection = Connection::Postgres {
@@ -115,7 +116,7 @@ async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candi
     let mut connection = Connection::Mysql(encryption::connect_mysql(options).await?);
     let read_only = optional_text(&mut connection, READ_ONLY, 1).await?;
     let galera = optional_text(&mut connection, GALERA_STATE, 1).await?;
-    // A donor fills another member, and goes on working.
+    // A donor keeps serving queries while it transfers state to another member.
     let is_in_cluster = galera
         .as_ref()
         .is_none_or(|state| state == "Synced" || state.starts_with("Donor"));
@@ -128,7 +129,7 @@ async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candi
     })
 }
 
-/// A column of a query that only some database servers understand.
+/// Reads one column of a query's first row. Returns `None` if there is no row or the server does not support the query.
 async fn optional_text(
     connection: &mut Connection,
     sql: &'static str,

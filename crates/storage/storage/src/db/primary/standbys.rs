@@ -1,4 +1,4 @@
-//! The hosts of the database that are not in use: whether one has become the primary, and whether they could.
+//! Probes the inactive database endpoints to detect promotions and to check that a failover would succeed.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -11,46 +11,46 @@ use super::{ANSWER_TIMEOUT, Candidate, Primary};
 use crate::DatabaseKind;
 use crate::db::{Db, args};
 
-/// Interval at which a node asks the other hosts, although the present one works.
+/// Interval between probes of the inactive endpoints, which run even while the active one is healthy.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A reason why the next failover of the database may go wrong. A host is written as `name:port`.
+/// A condition that endangers the next database failover. Endpoints are formatted as `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FailoverRisk {
-    /// This server could not use one of the hosts.
+    /// This node could not use one of the endpoints.
     Unusable {
-        /// The host.
+        /// The affected endpoint.
         host: String,
-        /// The message of the database or the driver.
+        /// The error message from the database or driver.
         reason: String,
     },
-    /// This host was replaced by its standby, and still accepts writes.
+    /// This endpoint was replaced by its standby but still accepts writes.
     FormerPrimary(String),
-    /// The primary confirms commits before a standby has them.
+    /// The primary acknowledges commits before any standby has received them.
     Asynchronous,
 }
 
 impl Primary {
-    /// Repeats [`Primary::review`], and logs hosts that begin to fail. Never returns.
+    /// Runs [`Primary::review`] periodically and logs endpoints that become unusable. Never returns.
     pub(in crate::db) async fn keep_reviewing(&self, db: &Db) -> Infallible {
         loop {
             let risks = self.review(db).await;
             let before = std::mem::replace(&mut *self.risks.lock(), risks.clone());
             for risk in risks.iter().filter(|risk| !before.contains(risk)) {
                 if let FailoverRisk::Unusable { host, reason } = risk {
-                    warn!(host, reason, "a database host cannot take over");
+                    warn!(host, reason, "database standby is unavailable for failover");
                 }
             }
             sleep(REVIEW_INTERVAL).await;
         }
     }
 
-    /// The risks that [`Primary::keep_reviewing`] has found last.
+    /// Returns the risks most recently found by [`Primary::keep_reviewing`].
     pub(crate) fn risks(&self) -> Vec<FailoverRisk> {
         self.risks.lock().clone()
     }
 
-    /// Asks the hosts that are not in use, and changes to a better one, so that all nodes use the same.
+    /// Probes the inactive endpoints and switches to a preferable one, so that all nodes converge on the same primary.
     pub(crate) async fn review(&self, db: &Db) -> Vec<FailoverRisk> {
         let in_use = self.choice.lock().index;
         let others = (0..self.endpoints.len()).filter(|index| Some(*index) != in_use);
@@ -67,7 +67,7 @@ impl Primary {
             };
             has_standby |= !found.is_writable;
             if self.is_better(&found) {
-                // It fails only if another task has found a newer primary meanwhile.
+                // This fails only if another task has found a newer primary in the meantime.
                 let _ = self.choose(&found);
             } else if found.is_writable && found.timeline < self.choice.lock().timeline {
                 risks.push(FailoverRisk::FormerPrimary(host));
@@ -83,22 +83,25 @@ impl Primary {
     async fn open_standby(&self, index: usize) -> Result<Candidate, String> {
         match timeout(2 * ANSWER_TIMEOUT, self.open(index)).await {
             Ok(Ok(found)) if found.is_galera && !found.is_writable => {
-                Err("it is outside of its Galera cluster, is catching up, or is read-only".to_owned())
+                Err("disconnected from its Galera cluster, catching up, or read-only".to_owned())
             }
             Ok(result) => result.map_err(|error| error.reason()),
-            Err(_) => Err("no answer".to_owned()),
+            Err(_) => Err("no response".to_owned()),
         }
     }
 
-    /// PostgreSQL: a standby may be promoted although the primary still answers. Galera: on different members, the
-    /// transactions of the nodes would not wait for each other, and fail at the commit. So the first one that works is used.
+    /// Returns whether to switch to `found`.
+    ///
+    /// On PostgreSQL the newest timeline wins, because a standby may be promoted while the old primary still responds.
+    /// On Galera the first working endpoint wins, because transactions on different members would conflict at commit
+    /// instead of waiting for each other's locks.
     fn is_better(&self, found: &Candidate) -> bool {
         let choice = self.choice.lock();
         found.timeline > choice.timeline || found.is_galera && Some(found.index) < choice.index
     }
 }
 
-/// Whether PostgreSQL says that it does not wait for a standby.
+/// Returns whether PostgreSQL is configured to commit without waiting for a standby.
 async fn is_asynchronous(db: &Db) -> bool {
     const ASK: &str = "SELECT 1 WHERE current_setting('synchronous_standby_names') = '' \
                        OR current_setting('synchronous_commit') IN ('off', 'local')";
