@@ -1,4 +1,4 @@
-//! Carries [`base::rpc`] requests to one, some or all nodes, and runs the incoming ones.
+//! Sends [`base::rpc`] requests to one, some or all nodes, and dispatches incoming ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use tokio::time;
 
 use crate::{ClusterServices, Membership, NodeId};
 
-/// Nodes that a request is sent to.
+/// The recipients of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Targets {
-    /// All members, including this node. Outside a cluster: only this node.
+    /// All members, including this node. Outside a cluster, just this node.
     All,
     /// All members except this node.
     Others,
-    /// These nodes.
+    /// The listed nodes, which may include this one.
     These(Vec<NodeId>),
 }
 
-/// This node's handlers, and the runtime that they run on.
+/// This node's RPC handlers and the runtime they run on.
 pub(crate) struct Endpoint {
     handlers: Handlers,
     runtime: Handle,
@@ -79,7 +79,7 @@ impl Endpoint {
             .collect()
     }
 
-    /// Handles a request in a task of its own, so that a panic does not spread and a timeout does not cancel it.
+    /// Handles a request in a separate task, which contains panics and is not canceled by the caller's timeout.
     pub(crate) async fn handle(&self, from: NodeId, request: Bytes) -> Bytes {
         let handlers = self.handlers.clone();
         let handling = self
@@ -87,7 +87,7 @@ impl Endpoint {
             .spawn(async move { handlers.handle(from.0, request).await });
         handling
             .await
-            .unwrap_or_else(|_| base::rpc::encode_failure(text!("the request caused a panic")))
+            .unwrap_or_else(|_| base::rpc::encode_failure(text!("request handler panicked")))
     }
 }
 

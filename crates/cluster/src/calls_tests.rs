@@ -59,7 +59,7 @@ async fn a_standalone_server_carries_out_all_requests_itself() {
     );
     assert_eq!(
         run_standalone(&endpoint, Targets::All, Add(4, 2)).await,
-        [(me, failed(text!("the request caused a panic")))]
+        [(me, failed(text!("request handler panicked")))]
     );
     let both = Targets::These(vec![NodeId(6), me]);
     let gone = (NodeId(6), Err(RpcError::Gone));

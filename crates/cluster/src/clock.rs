@@ -1,4 +1,4 @@
-//! Clocks: the monotonic clock that leases use, which continues while the machine sleeps, and the system time.
+//! Time sources: the monotonic lease clock, which keeps running during suspend, and the wall clock.
 
 use std::cell::Cell;
 
@@ -27,29 +27,29 @@ pub fn substitute_lease_clock(origin: Option<Instant>) {
     SIMULATED_SINCE.set(origin);
 }
 
-/// Current time of the monotonic clock, in microseconds since the machine was started.
+/// Reads the lease clock, in microseconds since boot.
 #[must_use]
 pub(crate) fn now() -> Micros {
     if let Some(origin) = SIMULATED_SINCE.get() {
         // Starts at 1000 s, as if the machine had been running for a while.
-        return 1_000 * SECOND + Micros::try_from(origin.elapsed().as_micros()).expect("tests are short");
+        return 1_000 * SECOND + Micros::try_from(origin.elapsed().as_micros()).expect("simulated time fits in i64");
     }
-    let time = clock_gettime(LEASE_CLOCK).expect("every supported kernel has this clock");
+    let time = clock_gettime(LEASE_CLOCK).expect("all supported kernels provide this clock");
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1_000
 }
 
-/// System time, in microseconds since 1970, UTC. The system time of other nodes may differ.
+/// Returns the Unix time in microseconds. Other nodes' clocks may differ.
 #[must_use]
 pub(crate) fn since_1970() -> i64 {
     SystemClock.now().as_microsecond()
 }
 
-/// System time, at the precision of the Raft log.
+/// Returns the wall-clock time, truncated to the microsecond precision used in the Raft log.
 pub(crate) fn wall_time() -> Timestamp {
     timestamp(since_1970())
 }
 
-/// Decodes a time from the Raft log, saturating at the ends of the calendar.
+/// Converts a Unix time from the Raft log, saturating if it is out of range.
 pub(crate) fn timestamp(micros: i64) -> Timestamp {
     Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }

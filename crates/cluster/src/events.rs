@@ -1,4 +1,4 @@
-//! Cluster events: nodes that join, leave or become the leader. One task calls the listeners, in order.
+//! Membership and leadership events, dispatched to listeners in order by a single task.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -14,45 +14,45 @@ use tokio::time::timeout;
 
 use crate::NodeId;
 
-/// A cluster event.
+/// A change in cluster membership or leadership.
 ///
-/// The event for this node's own joining comes after its caches and sessions have been published. The event for its own
-/// leaving comes after they are local again.
+/// This node's own join is reported after its cache entries and sessions have been published, and its own departure
+/// after they have become local again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     /// A node has joined the cluster.
     JoinedCluster {
-        /// Its node id.
+        /// The new member.
         node: NodeId,
-        /// `true` if it is this node.
+        /// Whether the event concerns this node.
         is_self: bool,
     },
     /// A node has left the cluster, has died, or was cut off.
     LeftCluster {
-        /// Its node id.
+        /// The former member.
         node: NodeId,
-        /// `true` if it is this node.
+        /// Whether the event concerns this node.
         is_self: bool,
     },
-    /// A node has become the leader ("senior member" in Openfire), which does the work that only one node may do.
+    /// A node has become the leader (Openfire's "senior member"), which runs the cluster's singleton tasks.
     MarkedSenior {
-        /// Its node id.
+        /// The new leader.
         node: NodeId,
-        /// `true` if it is this node.
+        /// Whether the event concerns this node.
         is_self: bool,
     },
 }
 
-/// Result of a listener. The error is a text for the operator that says what did not work.
+/// Result of an event listener. The error message is logged for the administrator.
 pub type ListenerResult = Result<(), String>;
 
-/// Time that the next listeners wait for one listener. After it the listener continues in the background.
+/// Maximum time a listener may hold up the others. After that, it continues in the background.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Members as last reported, and the channel to the task that calls the listeners.
+/// Turns membership updates into events and queues them for dispatch.
 pub(crate) struct Events {
     known: Mutex<KnownMembers>,
-    /// Unbounded: there are only as many events as nodes that join and leave.
+    /// Unbounded, since events occur only when membership or leadership changes.
     sender: mpsc::UnboundedSender<Input>,
 }
 
@@ -76,7 +76,7 @@ struct KnownMembers {
 }
 
 impl Events {
-    /// Starts the task that calls the listeners, in the current runtime.
+    /// Spawns the dispatcher on the current runtime.
     pub(crate) fn start() -> Self {
         let (sender, inputs) = mpsc::unbounded_channel();
         tokio::spawn(run_listeners(inputs));
@@ -101,7 +101,7 @@ impl Events {
         }));
     }
 
-    /// Reports that this node has joined, with these members.
+    /// Reports that this node has joined a group with the given members.
     pub(crate) fn entered(&self, me: NodeId, members: impl IntoIterator<Item = NodeId>) {
         let mut known = self.known.lock();
         let mut events = known.left();
@@ -130,7 +130,7 @@ impl Events {
         self.send_all(events);
     }
 
-    /// Sends events in the order in which they happened. The caller holds the lock on `known`.
+    /// Queues events. The caller must hold the lock on `known` to keep them in order.
     fn send_all(&self, events: impl IntoIterator<Item = Event>) {
         for event in events {
             self.send(Input::Event(event));
@@ -138,7 +138,7 @@ impl Events {
     }
 
     fn send(&self, input: Input) {
-        // If the task has ended, the server has stopped.
+        // The dispatcher exits only at shutdown.
         let _ = self.sender.send(input);
     }
 }
@@ -185,7 +185,7 @@ impl KnownMembers {
         left.into_iter().collect()
     }
 
-    /// Applies an event that the listeners have received.
+    /// Updates this view to reflect a dispatched event.
     fn apply(&mut self, event: Event) {
         match event {
             Event::JoinedCluster { node, is_self: true } => self.me = Some(node),
@@ -196,7 +196,7 @@ impl KnownMembers {
         }
     }
 
-    /// Events that bring a new listener up to date.
+    /// Returns the events that bring a new listener up to date.
     fn events_so_far(&self) -> Vec<Event> {
         let mut replayed = Self::default();
         let Some(me) = self.me else { return Vec::new() };
@@ -226,17 +226,17 @@ async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
     }
 }
 
-/// Calls one listener in a task of its own, so that its failure does not affect the others.
+/// Runs a listener in a separate task, so that a panic or hang cannot stop the others.
 async fn call_listener(listener: &Listener, event: Event) {
     let (name, callback) = (listener.name, Arc::clone(&listener.callback));
     let problem = match timeout(TIMEOUT, tokio::spawn(async move { callback(event).await })).await {
         Ok(Ok(Ok(()))) => return,
         Ok(Ok(Err(problem))) => problem,
-        Ok(Err(_)) => "it panicked".to_owned(),
-        Err(_) => format!("it did not finish within {TIMEOUT:?}"),
+        Ok(Err(_)) => "panicked".to_owned(),
+        Err(_) => format!("timed out after {TIMEOUT:?}"),
     };
     base::metrics::CLUSTER_EVENT_FAILURES.increment();
-    tracing::error!(target: "cluster", listener = name, problem, ?event, "a listener for cluster events failed");
+    tracing::error!(target: "cluster", listener = name, problem, ?event, "cluster event listener failed");
 }
 
 impl Event {
@@ -244,9 +244,9 @@ impl Event {
         let (node, is_self, change) = match self {
             Self::JoinedCluster { node, is_self } => (node, is_self, "has joined the cluster"),
             Self::LeftCluster { node, is_self } => (node, is_self, "has left the cluster"),
-            Self::MarkedSenior { node, is_self } => (node, is_self, "is now the cluster's senior member (leader)"),
+            Self::MarkedSenior { node, is_self } => (node, is_self, "is now the cluster leader"),
         };
-        let subject = if is_self { "this server" } else { "another server" };
+        let subject = if is_self { "this node" } else { "a peer" };
         tracing::info!(target: "cluster", server = server_name(node.0), %node, "{subject} {change}");
     }
 }

@@ -20,7 +20,7 @@ fn listen(events: &Events, name: &'static str) -> mpsc::UnboundedReceiver<Event>
     let (heard, received) = mpsc::unbounded_channel();
     events.subscribe(name, move |event| {
         let heard = heard.clone();
-        async move { heard.send(event).map_err(|_| "nobody listens".to_owned()) }
+        async move { heard.send(event).map_err(|_| "receiver dropped".to_owned()) }
     });
     received
 }
@@ -36,7 +36,7 @@ async fn every_event_is_reported_once_and_in_order() {
     let events = Events::start();
     let mut heard = listen(&events, "first");
     let members = |numbers: &[u64]| numbers.iter().map(|number| NodeId(*number)).collect::<Vec<_>>();
-    // Outside a cluster its members are not reported.
+    // Updates are ignored until this node has joined.
     events.members(members(&[7]));
     events.senior(Some(NodeId(7)));
     events.entered(NodeId(2), members(&[1, 2]));

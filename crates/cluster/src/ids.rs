@@ -1,24 +1,24 @@
-//! Ids of nodes and groups.
+//! Node and group identifiers.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Node id: identifies one incarnation of a server process.
+/// Identifies one incarnation of a node.
 ///
-/// A process gets a new id when it starts, and again after it was declared dead. Ids come from a locked database row
-/// and are never reused. So a process that restarts with an empty Raft log is a new voter, not an old one that has lost
-/// its votes.
+/// A process gets a new ID when it starts, and again whenever it has been declared dead. IDs are allocated from a
+/// locked database row and never reused, so a process that restarts with an empty Raft log cannot be mistaken for an
+/// existing voter that has forgotten its votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
-/// Id of a group: one instance of the cluster. It has an epoch that only grows, and a random id. With the random id, a
-/// database failover that forgets the last commit cannot produce the same group twice.
+/// Identifies a group, which is one instance of the cluster. The random part keeps groups distinct even if a database
+/// failover loses a commit and an epoch is reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Group {
-    /// Number of takeovers so far.
+    /// Incremented by every takeover.
     pub epoch: u64,
-    /// Random 128-bit number.
+    /// Chosen at random by the node that takes over.
     pub id: u128,
 }
 

@@ -1,20 +1,22 @@
-//! Clustering: membership, the clustered cache, RPC, and ordered delivery of bytes between nodes. This crate knows
+//! Clustering: membership, the clustered cache, RPC and ordered message delivery between nodes. This crate knows
 //! nothing about XMPP.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the interface for the rest of the server, and its callbacks | `engine` ([`Cluster`], [`Membership`], [`ClusterHandler`]) |
-//! | the clustered cache and its [`tables`] | `cache` ([`ClusteredCache`], [`Directory`], [`Entries`]) |
-//! | one owner for each key, such as a chat room | `cache` ([`Claims`], [`Claim`]) |
-//! | events: a node has joined, left, or become the leader | `events` ([`Event`]) |
-//! | requests to one, some or all nodes | `calls` ([`Cluster::call`]), and the module [`base::rpc`] |
-//! | replicated state: members and cache entries | `state` |
-//! | Raft consensus | `raft` |
-//! | leases: which nodes may act, and until when | `lease`, and this crate's README |
-//! | choice of the Raft voters | `voters` |
-//! | encrypted, ordered connections between nodes | `link` |
-//! | discovery of other nodes | `discovery` |
-//! | encryption of stored secrets, and the shared key | `secrets/` |
+//! The rest of the server uses it through these types:
+//!
+//! - [`Cluster`], [`Membership`] and the [`ClusterHandler`] callbacks are the main interface.
+//! - [`ClusteredCache`] holds the replicated [`tables`], accessed as a [`Directory`], [`Entries`] or [`Claims`].
+//! - [`Event`] reports that a node has joined, left or become the leader.
+//! - [`Cluster::call`] sends a [`base::rpc`] request to one, some or all nodes.
+//!
+//! Internally, `engine` combines these modules:
+//!
+//! - `state`: the replicated state machine, which holds members and cache entries.
+//! - `raft` and `voters`: consensus and voter selection.
+//! - `lease`: decides which nodes may be active, and until when. The crate's README states the rules.
+//! - `link`: encrypted, ordered connections between nodes.
+//! - `discovery`: peer discovery.
+//!
+//! `secrets` encrypts stored secrets and manages the shared encryption key.
 
 mod cache;
 mod calls;
@@ -32,7 +34,7 @@ mod settings;
 pub mod state;
 pub mod voters;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures, so that they are not compiled again in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use cache::{

@@ -1,4 +1,4 @@
-//! Message kinds of requests and one-way messages on the links. A number is never reused; 4 and 7 are retired.
+//! Type tags for requests and notifications on the control connection. Tags are never reused; 4 and 7 are retired.
 
 /// Lease message. One-way.
 pub(crate) const LEASE: u8 = 1;
@@ -6,13 +6,13 @@ pub(crate) const LEASE: u8 = 1;
 pub(crate) const RAFT: u8 = 2;
 /// Commands for the leader to propose.
 pub(crate) const PROPOSE: u8 = 3;
-/// Notice of a member that leaves.
+/// Informs the leader that the sender is leaving.
 pub(crate) const LEAVE: u8 = 5;
-/// Request of a leader that leaves: stand for election.
+/// Sent by a departing leader to make its successor start an election.
 pub(crate) const STAND: u8 = 6;
 /// Keys of the registered servers, for nodes that cannot read the database. One-way.
 pub(crate) const KEYS: u8 = 8;
-/// An [`base::rpc::Request`].
+/// A [`base::rpc::Request`].
 pub(crate) const RPC: u8 = 9;
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! Choice of the Raft voters: always an odd number, changed in one joint step.
+//! Raft voter selection. The number of voters is always odd, and the set changes in a single joint consensus step.
 
 use std::collections::BTreeSet;
 
 use crate::NodeId;
 
-/// Number of voters for a number of members: 1 of 2, 3 of 3 or 4, 5 from 5 on. With two voters, the loss of either
-/// would stop both.
+/// Returns the number of voters for a cluster size: one for up to two members, three for up to four, and five
+/// otherwise. With two voters, losing either would cost the quorum.
 #[must_use]
 pub fn voter_count(members: usize) -> usize {
     match members {
@@ -15,10 +15,10 @@ pub fn voter_count(members: usize) -> usize {
     }
 }
 
-/// Voters to change to in one joint step; `None` if nothing has to change.
+/// Returns the voter set to switch to, or `None` if no change is needed.
 ///
-/// `ready` are the members that answer and have caught up. Only they are promoted. A voter that is only slow is kept
-/// while the number is right. The leader stays a voter.
+/// Only `ready` members, which are responsive and caught up, are promoted. A slow voter is kept as long as the count is
+/// right, and the leader always remains a voter.
 #[must_use]
 pub fn next_voters(
     leader: NodeId,

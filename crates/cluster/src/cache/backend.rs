@@ -1,4 +1,5 @@
-//! Storage of all cache entries: on this node alone or in the cluster, and the change from one to the other.
+//! Backing store for the cache, which switches between local and replicated state as the node joins and leaves a
+//! cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,38 +13,41 @@ use crate::lease::ServerId;
 use crate::state::{CacheId, Command, Entry, Expect, Machine, Member, Outcome, Put};
 use crate::{Group, Membership, NodeId, ProposeError};
 
-/// Node id that owns the entries of a standalone server. No member has it.
+/// Placeholder owner of a standalone node's entries. This ID is never assigned to a member.
 pub(super) const STANDALONE: NodeId = NodeId(0);
-/// Timeout for writes while a server joins the cluster: as long as the cluster may take to decide.
+/// Maximum time a write waits for this node to finish joining. Matches the proposal timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Storage of the entries of all caches.
+/// Holds the entries of all tables.
 pub(super) struct CacheBackend {
     state: RwLock<BackendState>,
-    /// `true` if writes can be done without waiting.
+    /// `false` while writes must wait because the node is cut off or still publishing its entries.
     is_ready: watch::Sender<bool>,
 }
 
 pub(super) enum BackendState {
-    /// Standalone: the entries are only on this node.
+    /// The entries exist only on this node.
     Alone(Machine),
-    /// This node was cut off from a group and looks for another one.
+    /// This node was cut off from the given group and is looking for a group to join.
     CutOff(Machine, Group),
-    /// Member: the entries are in the cluster, except those that this node still has to publish.
+    /// The entries are replicated, except for those that this node has yet to publish.
     Member(Arc<Membership>, Option<Arc<UnpublishedEntries>>),
 }
 
 /// Entries that this node had before it became a member.
 pub(super) struct UnpublishedEntries {
     pub(super) machine: Machine,
-    /// Group that the node was cut off from.
+    /// The group that the node was cut off from, or `None` if it was standalone.
     pub(super) left_group: Option<Group>,
 }
 
-/// Way to carry out a command.
+/// Result of routing a command.
 enum Route {
+    /// The command was applied locally.
     Done(Outcome),
+    /// The command must be proposed to the cluster.
     Cluster(Arc<Membership>),
+    /// The command must wait until the backend is ready.
     Later,
 }
 
@@ -55,10 +59,10 @@ impl CacheBackend {
         }
     }
 
-    /// Reads from the cluster's state, and then from the entries that are not published yet. The closure also gets the
-    /// node id that owns this node's entries there.
+    /// Runs `read` on the current state, falling back to the unpublished entries if it returns `None`. The closure also
+    /// receives the ID under which this node owns entries in that state.
     pub(super) fn read<T>(&self, read: impl Fn(&Machine, NodeId) -> Option<T>) -> Option<T> {
-        // Release our lock before taking the cluster's: a node that joins takes them in the opposite order.
+        // Release our lock before taking the replicated state's, because joining takes them in the opposite order.
         let (membership, unpublished) = match &*self.state.read() {
             BackendState::Alone(machine) | BackendState::CutOff(machine, _) => return read(machine, STANDALONE),
             BackendState::Member(membership, unpublished) => (Arc::clone(membership), unpublished.clone()),
@@ -84,7 +88,7 @@ impl CacheBackend {
         }
     }
 
-    /// Carries out a command. The closure builds it from the node id that owns this node's entries.
+    /// Executes the command that `make` builds from this node's current owner ID.
     pub(super) async fn write(&self, make: impl Fn(NodeId) -> Command) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -93,7 +97,7 @@ impl CacheBackend {
                 Route::Done(outcome) => return Ok(outcome),
                 Route::Cluster(membership) => {
                     let outcome = membership.propose(make(membership.me())).await?;
-                    // The entries that this node keeps after the membership may have been copied before this write.
+                    // If the membership has ended, the local copy of the entries may have been taken before this write.
                     return if membership.is_over() {
                         Err(ProposeError::Undecided)
                     } else {
@@ -118,14 +122,14 @@ impl CacheBackend {
         }
     }
 
-    /// Applies a command locally, if this node is not a member.
+    /// Applies a command to the local state. Does nothing while this node is a member.
     pub(super) fn apply_local(&self, command: Command) {
         if let BackendState::Alone(machine) | BackendState::CutOff(machine, _) = &mut *self.state.write() {
             machine.apply(command, &mut Vec::new());
         }
     }
 
-    /// Switches to the cluster's entries. Called while the cluster's state is locked.
+    /// Switches to the replicated state. Called while that state is locked.
     pub(super) fn enter(&self, membership: &Arc<Membership>, caches: &[Definition]) {
         let mut state = self.state.write();
         let (machine, left_group) = match std::mem::replace(&mut *state, BackendState::Alone(Machine::default())) {
@@ -149,7 +153,7 @@ impl CacheBackend {
         }
     }
 
-    /// Marks all entries as published.
+    /// Marks all entries as published and unblocks writes, unless the membership has changed.
     pub(super) fn published(&self, by: &Arc<Membership>) {
         if let BackendState::Member(membership, unpublished) = &mut *self.state.write()
             && Arc::ptr_eq(membership, by)
@@ -164,7 +168,7 @@ impl CacheBackend {
         self.end_membership(caches, Locks::Keep, |machine, _| BackendState::Alone(machine));
     }
 
-    /// Marks this node as cut off. It loses its locks, because another node may get them soon.
+    /// Marks this node as cut off and discards its locks, which another node may soon acquire.
     pub(super) fn cut_off(&self, caches: &[Definition]) {
         self.end_membership(caches, Locks::Lose, BackendState::CutOff);
     }
@@ -183,14 +187,14 @@ impl CacheBackend {
     }
 }
 
-/// Handling of the locks that this node holds.
+/// Whether this node keeps its locks when a membership ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Locks {
     Keep,
     Lose,
 }
 
-/// State of a standalone server without entries.
+/// Returns an empty state whose only member is `STANDALONE`.
 fn empty_standalone() -> Machine {
     let mut machine = Machine::default();
     let me = Command::Up(Member {
@@ -202,7 +206,7 @@ fn empty_standalone() -> Machine {
     machine
 }
 
-/// Copies what this node keeps of a membership: its own entries and the shared ones.
+/// Builds the local state that outlives a membership: this node's own entries plus the shared ones.
 fn keep(
     membership: &Membership,
     unpublished: Option<&UnpublishedEntries>,
@@ -213,7 +217,7 @@ fn keep(
     if let Some(unpublished) = unpublished {
         copy(&unpublished.machine, STANDALONE, caches, locks, &mut kept);
     }
-    // A copy, so that the Raft log does not wait.
+    // Work on a clone to avoid blocking the Raft state machine.
     let machine = membership.with_state(Machine::clone);
     copy(&machine, membership.me(), caches, locks, &mut kept);
     kept
@@ -233,7 +237,7 @@ fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mu
     }
 }
 
-/// Commands that write the entries of one node again, owned by another.
+/// Returns writes that recreate the entries owned by `me`, with `next` as their owner.
 pub(super) fn own(machine: &Machine, me: NodeId, cache: CacheId, next: NodeId) -> impl Iterator<Item = Put> {
     let entries = machine.entries(cache).filter(move |entry| entry.owner == Some(me));
     entries.map(move |entry| Put {
@@ -247,7 +251,7 @@ pub(super) fn own(machine: &Machine, me: NodeId, cache: CacheId, next: NodeId) -
     })
 }
 
-/// Commands that write the shared entries, oldest first.
+/// Returns writes that recreate the shared entries, oldest first.
 pub(super) fn shared(machine: &Machine, cache: CacheId) -> impl Iterator<Item = Put> {
     machine.shared(cache).map(move |entry| Put {
         cache,

@@ -1,4 +1,4 @@
-//! Caches for the console: searching the entries of a cache as text, and clearing a cache.
+//! Cache search and clearing for the admin console.
 
 use futures_util::stream::{self, StreamExt};
 use i18n::{StaticText, Text, Translatable, text};
@@ -10,56 +10,56 @@ use super::value::is_alive;
 use crate::state::{CacheId, Command, Remove};
 use crate::{NodeId, ProposeError};
 
-/// Search request.
+/// Filter and pagination for a cache search.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Search {
-    /// Text that the key or the value must contain, case-sensitive. Empty: all entries.
+    /// Case-sensitive substring to find in the key or value. An empty string matches every entry.
     pub text: String,
-    /// Only entries whose key text sorts after this one.
+    /// Pagination cursor: only entries whose formatted key sorts after this one are returned.
     pub after: String,
-    /// Limit for the number of entries.
+    /// Maximum number of entries to return.
     pub limit: usize,
 }
 
-/// Entries that were found, as text.
+/// One page of search results.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FoundEntries {
-    /// Number of matches on all pages.
+    /// Number of matches across all pages.
     pub total: usize,
-    /// First matches, sorted by key.
+    /// The matches on this page, sorted by key.
     pub entries: Vec<EntryText>,
 }
 
-/// A cache entry as text.
+/// A cache entry formatted for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryText {
-    /// Key.
+    /// The key, as formatted by the table's `describe` function.
     pub key: String,
-    /// Value.
+    /// The value, with secrets omitted.
     pub value: String,
-    /// Owner; `None` for a shared entry.
+    /// The owning node, or `None` for a shared entry.
     pub owner: Option<NodeId>,
-    /// Expiry time.
+    /// Expiry time, or `None` if the entry never expires.
     pub until: Option<Timestamp>,
-    /// Size of key and value.
+    /// Combined size of the encoded key and value.
     pub bytes: usize,
 }
 
-/// Error of [`ClusteredCache::clear`].
+/// Error returned by [`ClusteredCache::clear`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClearError {
     /// No cache has this name.
     Unknown,
-    /// Clearing this cache would do harm.
+    /// The cache cannot be cleared safely, for the given reason.
     Harmful(StaticText),
-    /// The cluster did not decide. Some entries may have been removed.
+    /// A removal was not confirmed. The cache may be partly cleared.
     NotDone(#[from] ProposeError),
 }
 
 impl Translatable for ClearError {
     fn text(&self) -> Text {
         match self {
-            Self::Unknown => text!("there is no such cache"),
+            Self::Unknown => text!("cache not found"),
             Self::Harmful(why) => why.text(),
             Self::NotDone(error) => error.text(),
         }
@@ -68,16 +68,16 @@ impl Translatable for ClearError {
 
 i18n::impl_display!(ClearError);
 
-/// Limit for commands in flight.
+/// Maximum number of concurrent removals.
 const MAX_IN_FLIGHT: usize = 256;
 
 impl ClusteredCache {
-    /// Searches the cache with this name; `None` if it does not exist. Reads the whole cache, so it is for consoles
-    /// only.
+    /// Searches the named cache, or returns `None` if it does not exist. This scans every entry, so it is meant for
+    /// administration only.
     #[must_use]
     pub fn search(&self, name: &str, search: &Search) -> Option<FoundEntries> {
         let (id, description) = self.description(name)?;
-        // The copy is cheap. Without it, the Raft log would wait for the search.
+        // Cloning is cheap, and keeps the scan from blocking the Raft state machine.
         let machine = self.inner.backend.read(|machine, _| Some(machine.clone()))?;
         let mut entries: Vec<EntryText> = machine
             .entries(id)
@@ -101,10 +101,10 @@ impl ClusteredCache {
         Some(FoundEntries { total, entries })
     }
 
-    /// Removes all entries of the cache with this name, on all nodes. Returns how many there were.
+    /// Clears the named cache on all nodes and returns the number of entries it held.
     ///
     /// # Errors
-    /// If no cache has this name, if clearing it would do harm, or if the cluster does not decide.
+    /// Fails if the cache does not exist or is protected, or if a removal is not confirmed.
     #[crate::boxed]
     pub async fn clear(&self, name: &str) -> Result<usize, ClearError> {
         let (id, description) = self.description(name).ok_or(ClearError::Unknown)?;

@@ -1,20 +1,21 @@
-//! One owner for each key, for example the node that runs a chat room. Other nodes forward to the owner.
+//! Ownership claims, which give each key (such as a room) a single owning node. Other nodes forward to the owner.
 //!
-//! A node gets a key by claiming it. The claim ends when its holder drops it, or with the membership of its node. The
-//! next node that needs the key claims it anew, and reads what it needs from the database and from the other nodes.
+//! A claim lasts until its holder drops it or the node's membership ends. The next node that needs the key then claims
+//! it and rebuilds the associated state from the database and its peers.
 //!
-//! **Two nodes never act for a key at the same time.** Rules 1, 3, 6 and 7 in this crate's README guarantee this:
+//! **Invariant:** no two nodes act on a key at the same time. This follows from rules 1, 3, 6 and 7 in the crate's
+//! README:
 //!
-//! - The replicated log decides who gets a key, so simultaneous claims have one winner.
-//! - The cluster removes a node's claims only when it declares the node dead, which it does only after the node's lease
-//!   has ended (rule 1). A node takes over from a lost group only when no node of that group may act (rule 3).
-//! - A node whose lease has ended is fenced (rule 6), and [`Claim::is_valid`] is then `false`. So a claim is invalid
-//!   before another node can get its key.
-//! - A node that was declared dead comes back with a new node id (rule 7), and without its claims.
+//! - Claims go through the replicated log, so concurrent claims have exactly one winner.
+//! - The cluster removes a node's claims only on declaring it dead, which happens only after its lease has expired
+//!   (rule 1). A lost group is replaced only once none of its nodes can be active (rule 3).
+//! - A node whose lease has expired is fenced (rule 6), which makes [`Claim::is_valid`] return `false`. A claim is
+//!   therefore invalid before another node can acquire its key.
+//! - A node that was declared dead rejoins with a new node ID (rule 7) and without its claims.
 //!
-//! A process may be paused between the check and the action. So a write to the database that must not come late has to
-//! carry the [token](Claim::token). Standalone servers know nothing of each other, and each has owners of its own. If
-//! they join with the same key, the first one to publish its claim keeps it.
+//! A process can be paused between checking a claim and acting on it, so database writes that must not arrive late have
+//! to carry the [fencing token](Claim::token). Standalone nodes do not coordinate. If several join while holding the
+//! same key, the first to publish its claim keeps it.
 
 use std::collections::{HashMap, HashSet};
 use std::marker::PhantomData;
@@ -36,35 +37,36 @@ use super::value::bytes;
 use crate::state::{Bound, CacheId};
 use crate::{NodeId, ProposeError};
 
-/// Timeout for a claim: as long as the cluster may take to decide.
+/// Timeout for acquiring a claim. Matches the proposal timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Lease of the lock behind a claim. It ends with its node, not by time, so this is only long.
+/// Lease of the underlying lock. Effectively infinite, because a claim ends with its node's membership.
 const LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-/// Interval between searches for claims without a holder.
+/// Interval between scans for orphaned claims.
 pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Handle to a table of ownership claims, which decides which node owns a key.
 pub struct Claims<K> {
     claims: Arc<Inner>,
-    /// Claims of [`Self::owner_or_claim`].
+    /// Claims acquired by [`Self::owner_or_claim`].
     kept: Mutex<HashMap<Bytes, Claim>>,
     key: PhantomData<fn(K)>,
 }
 
 /// Result of [`Claims::claim`].
 pub enum Placed {
-    /// This node has the key now, with this claim.
+    /// This node has acquired the key.
     Here(Claim),
-    /// This node had the key before, or is just getting it: the earlier [`Claim`] still exists.
+    /// This node already holds a [`Claim`] on the key, or is in the process of acquiring one.
     AlreadyHere,
-    /// This other node has the key.
+    /// Another node owns the key.
     There(NodeId),
 }
 
-/// A claimed key. Dropping it releases the key, as soon as the cluster has processed that.
+/// Ownership of a key. Dropping the claim releases the key in the background.
 #[must_use = "a claim is released when it is dropped"]
 pub struct Claim {
     lock: Lock,
+    /// Number of the validity period in which the claim was acquired.
     period: u64,
     reservation: Reservation,
 }
@@ -77,11 +79,11 @@ impl<K: Serialize> Claims<K> {
     ) -> Self {
         let definition = Definition {
             table,
-            // One entry for each `Claim`, so the holders set the limit.
+            // No limit is needed: there is one entry per `Claim`, so the holders bound the size.
             bound: Bound::default(),
             description: CacheDescription {
-                lifetime: StaticText("until it is released, or its node leaves"),
-                kept: Some(StaticText("its entries say which node is responsible for what")),
+                lifetime: StaticText("until released or the owning node leaves"),
+                kept: Some(StaticText("its entries record which node owns each key")),
                 describe,
             },
         };
@@ -103,20 +105,21 @@ impl<K: Serialize> Claims<K> {
         }
     }
 
-    /// Claims a key for this node, unless a node has it. Waits while this node is fenced, at most 5 s in all.
+    /// Claims a key for this node, unless it already has an owner. Waits while this node is fenced, with an overall
+    /// timeout of 5 s.
     ///
     /// # Errors
-    /// If the cluster did not decide in time. If it still gives the key to this node later, the key is released within
-    /// a minute, or by the next claim of this node.
+    /// Fails if the claim is not confirmed in time. Should it be committed later, the key is released within a minute,
+    /// or when this node next claims it.
     pub async fn claim(&self, key: &K) -> Result<Placed, ProposeError> {
         claim(Arc::clone(&self.claims), bytes(key)).await
     }
 
-    /// Returns the other node that has a key; `None` if this one has it. If none has it, this node claims it, and keeps it as long as it can. For few
-    /// keys that are always needed.
+    /// Returns the peer that owns a key, or `None` if this node does. An unowned key is claimed and held for as long as
+    /// possible, so use this only for a few keys that are always needed.
     ///
     /// # Errors
-    /// As [`Self::claim`].
+    /// See [`Self::claim`].
     pub async fn owner_or_claim(&self, key: &K) -> Result<Option<NodeId>, ProposeError> {
         let name = bytes(key);
         self.kept.lock().retain(|_, claim| claim.is_valid());
@@ -131,8 +134,8 @@ impl<K: Serialize> Claims<K> {
         Ok(None)
     }
 
-    /// Returns the node that has a key, as known to this node; it may be this one. A standalone server has the id 0.
-    /// Never waits.
+    /// Looks up a key's owner in the local state, without waiting. The owner may be this node, whose ID is 0 when
+    /// standalone.
     #[must_use]
     pub fn owner(&self, key: &K) -> Option<NodeId> {
         let owner = self.claims.owner(&bytes(key));
@@ -148,41 +151,41 @@ impl<K: Serialize> Claims<K> {
 }
 
 impl Claim {
-    /// Returns `true` if this node may act for the key now. Check it before every action: the claim may become invalid
-    /// at any time.
+    /// Returns `true` if this node may currently act on the key. Check this before every action, because a claim can
+    /// become invalid at any time.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.reservation.claims.caches.inner.period.is_current(self.period) && self.lock.is_held()
     }
 
-    /// Waits until the claim is not valid any more. The holder must then stop acting for the key, and drop the claim
-    /// soon, because this node cannot claim the key again before.
+    /// Waits until the claim becomes invalid. The holder must then stop acting on the key and drop the claim promptly,
+    /// since this node cannot reclaim the key until it does.
     ///
-    /// If the node was only fenced for a short time, the claim is valid again when the [fence](crate::Fence) has opened.
-    /// Then no other node had the key, and the holder may continue.
+    /// If the node was fenced only briefly, the claim becomes valid again when the [fence](crate::Fence) reopens. No
+    /// other node has owned the key in that case, so the holder may continue.
     #[crate::boxed]
     pub async fn lost(&self) {
         let period = &self.reservation.claims.caches.inner.period;
         let mut changes = period.changes();
         while self.is_valid() {
             tokio::select! {
-                // The sender exists as long as the caches.
+                // Cannot fail: the sender lives as long as the cache.
                 _ = changes.changed() => {}
                 () = period.lease_passed() => {}
             }
         }
     }
 
-    /// Fencing token: higher than that of every earlier claim of the key.
+    /// Returns the fencing token, which is higher than that of any earlier claim on the key.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.lock.token()
     }
 
-    /// Releases the key, and waits until the cluster has processed that.
+    /// Releases the key and waits for the release to be committed.
     ///
     /// # Errors
-    /// If the cluster did not decide in time. The key is then released within a minute.
+    /// Fails if the release is not confirmed in time. The key is then released within a minute.
     #[crate::boxed]
     pub async fn release(self) -> Result<(), ProposeError> {
         let Self { lock, reservation, .. } = self;
@@ -192,17 +195,17 @@ impl Claim {
     }
 }
 
-/// Claims of this node. Each is a lock.
+/// State shared between a table handle and its claims, each of which is backed by a lock.
 struct Inner {
     caches: ClusteredCache,
-    /// Cache with the locks.
+    /// The table that stores the locks.
     cache: CacheId,
-    /// Keys for which this node has a [`Claim`], or waits for one.
+    /// Keys for which this node holds or is acquiring a [`Claim`].
     reserved: Mutex<HashSet<Bytes>>,
     lookups: Counters,
 }
 
-/// Keeps other tasks of this node from claiming a key.
+/// Guard that prevents other tasks on this node from claiming the same key.
 struct Reservation {
     claims: Arc<Inner>,
     key: Bytes,
@@ -235,7 +238,7 @@ impl Inner {
             }
             match self.owner(&key) {
                 Some((Some(other), _)) => return Ok(Placed::There(other)),
-                // An earlier claim of this node, which nobody holds any more.
+                // This node owns the key through an orphaned claim.
                 Some((None, token)) => release(&self.caches, self.cache, &key, token).await?,
                 // Released in the meantime.
                 None => {}
@@ -243,7 +246,7 @@ impl Inner {
         }
     }
 
-    /// Returns the node that has a key, `None` for this one, and the token of the claim.
+    /// Returns a key's owner (`None` for this node) and fencing token, if the key is claimed.
     fn owner(&self, key: &[u8]) -> Option<(Option<NodeId>, u64)> {
         self.caches.inner.backend.read(|machine, me| {
             let entry = machine.get(self.cache, key)?;
@@ -259,17 +262,17 @@ impl Inner {
         })
     }
 
-    /// Returns the keys and tokens of this node's claims that nobody holds. They remain when the cluster decides too
-    /// late on a claim or on its release.
+    /// Returns the keys and tokens that this node owns without holding a `Claim`. These are left behind when acquiring
+    /// or releasing a claim times out.
     fn without_holder(&self) -> Vec<(Bytes, u64)> {
-        // A copy, which is cheap, so that the Raft log does not wait.
+        // Cloning is cheap, and keeps the scan from blocking the Raft state machine.
         let copy = self
             .caches
             .inner
             .backend
             .read(|machine, me| Some((machine.clone(), me)));
         let Some((machine, me)) = copy else { return Vec::new() };
-        // Read after the copy, because a key is reserved before it is claimed.
+        // Must be read after cloning the state, because a key is reserved before it is claimed.
         let reserved = self.reserved.lock();
         let own = machine.entries(self.cache).filter(|entry| entry.owner == Some(me));
         let own = own.filter(|entry| !reserved.contains(entry.key));
@@ -277,13 +280,13 @@ impl Inner {
     }
 }
 
-/// Releases claims without a holder, until the table and all its claims are dropped.
+/// Periodically releases orphaned claims, until the table and all its claims are dropped.
 async fn clean_up(table: Weak<Inner>) {
     loop {
         sleep(CLEANUP_INTERVAL).await;
         let Some(claims) = table.upgrade() else { return };
         for (key, token) in claims.without_holder() {
-            // After an error the next round tries again.
+            // Failures are retried on the next scan.
             if release(&claims.caches, claims.cache, &key, token).await.is_err() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Claims on a standalone server. `tests/integration/engine/claims.rs` tests them in a cluster.
+//! Tests for claims on a standalone node. See `tests/integration/engine/claims.rs` for the clustered case.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,7 @@ async fn claim(rooms: &Claims<String>, room: &str) -> Option<Claim> {
     match rooms.claim(&room.to_owned()).await.unwrap() {
         Placed::Here(claim) => Some(claim),
         Placed::AlreadyHere => None,
-        Placed::There(other) => panic!("a standalone server knows no node {other}"),
+        Placed::There(other) => panic!("unexpected peer {other} on a standalone node"),
     }
 }
 
@@ -51,7 +51,7 @@ async fn a_claim_without_a_holder_is_released() {
     let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let held = claim(&rooms, "hall").await.unwrap();
-    // The cluster has decided too late, so that nobody got the claim.
+    // Simulate a claim that was committed after its caller had timed out.
     let garden = "garden".to_owned();
     let late = Lock::take(
         &caches,

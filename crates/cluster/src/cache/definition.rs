@@ -11,57 +11,57 @@ use super::tables::{Table, TableKind};
 use crate::clock;
 use crate::state::{Bound, CacheId, Size};
 
-/// Definition of a table.
+/// Static configuration of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct Definition {
     /// ID, name and kind.
     pub table: Table,
-    /// Limits for its size.
+    /// Size limits.
     pub bound: Bound,
-    /// Description for the console.
+    /// Presentation in the admin console.
     pub description: CacheDescription,
 }
 
-/// Description of a table for the console.
+/// Describes a table and its entries for the admin console.
 #[derive(Debug, Clone, Copy)]
 pub struct CacheDescription {
-    /// Lifetime of the entries, as text.
+    /// Human-readable lifetime of an entry.
     pub lifetime: StaticText,
-    /// Reason why the cache must not be cleared, as a clause; `None` if it may be cleared.
+    /// A clause explaining why the table must not be cleared, or `None` if clearing is allowed.
     pub kept: Option<StaticText>,
-    /// Converts a key and its value to text. The text leaves out secrets, such as tokens.
+    /// Formats an encoded key and value for display, omitting secrets such as tokens.
     pub describe: fn(key: &[u8], value: &[u8]) -> (String, String),
 }
 
 /// Time to live of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ttl {
-    /// Until it is removed.
+    /// Never expires.
     ForEver,
-    /// This time from now on.
+    /// Expires after the given duration.
     For(Duration),
-    /// Until this time.
+    /// Expires at the given time.
     Until(Timestamp),
 }
 
-/// Statistics of a table.
+/// A table's definition and current statistics.
 #[derive(Debug, Clone, Copy)]
 pub struct Info {
-    /// Name.
+    /// Table name, as shown to administrators.
     pub name: &'static str,
-    /// Kind of table.
+    /// Ownership model of the entries.
     pub kind: TableKind,
     /// Current size.
     pub size: Size,
     /// Size limits.
     pub bound: Bound,
-    /// Description for the console.
+    /// Presentation in the admin console.
     pub description: CacheDescription,
-    /// Lookups on this node that found an entry, since the process started.
+    /// Successful lookups on this node since the process started.
     pub hits: u64,
-    /// Lookups that found none.
+    /// Unsuccessful lookups on this node since the process started.
     pub misses: u64,
-    /// Evicted entries, as far as the current group, or this standalone server, knows.
+    /// Number of evictions recorded by the current group, or by this node if it is standalone.
     pub evictions: u64,
 }
 
@@ -76,8 +76,8 @@ impl CacheDescription {
         },
     };
 
-    /// Decodes an entry and converts it to text. An entry that cannot be decoded, such as one from another version, is
-    /// described by its size.
+    /// Decodes an entry and formats it with `to_text`. Falls back to showing the size if decoding fails, for example
+    /// because another version wrote the entry.
     pub fn decoded<K: DeserializeOwned, V: DeserializeOwned>(
         key: &[u8],
         value: &[u8],
@@ -90,7 +90,7 @@ impl CacheDescription {
     }
 }
 
-/// Lookup counters of a table on this node.
+/// Node-local hit and miss counters for a table.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     hits: AtomicU64,
@@ -98,17 +98,17 @@ pub(super) struct Counters {
 }
 
 impl Definition {
-    /// First number of the caches that hold locks.
+    /// Bit that marks a table ID as that of a lock table.
     pub(super) const LOCKS: u8 = 0x80;
 
-    /// Id of the cache that holds a cache's locks.
+    /// Returns the ID of the companion table that stores the locks for `id`.
     pub(super) fn locks(id: CacheId) -> CacheId {
         CacheId(id.0 | Self::LOCKS)
     }
 }
 
 impl Ttl {
-    /// Expiry time as the Raft log encodes it; `None` for no expiry.
+    /// Returns the expiry as Unix time in microseconds, as stored in the Raft log, or `None` if there is none.
     pub(super) fn until(self) -> Option<i64> {
         match self {
             Self::ForEver => None,
@@ -119,7 +119,6 @@ impl Ttl {
 }
 
 impl Counters {
-    /// Counts a lookup.
     pub(super) fn count(&self, is_hit: bool) {
         let counter = if is_hit { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! A directory: each node publishes what it hosts, and every node follows the changes.
 //!
-//! **Invariant:** a key has at most one entry, which only its node can update or remove, and which disappears with that
-//! node. The directory exists only within a cluster, so its user republishes its entries after every join.
+//! **Invariant:** a key has at most one entry, which only the owning node can update or remove, and which disappears
+//! with that node. A directory exists only within a cluster, so callers must republish their entries after every join.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::updates::PendingUpdates;
 use crate::state::{CacheId, Change, Command, Entry, Expect, Machine, Outcome, Put, Remove};
 use crate::{Membership, NodeId};
 
-/// Delay before a removal is proposed again.
+/// Delay before retrying a removal.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Handle to a directory with values of type `V`.
@@ -35,20 +35,20 @@ pub struct DirectoryWriter<V> {
     updates: Arc<PendingUpdates<Command>>,
 }
 
-/// An entry of a directory.
+/// A decoded directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirectoryEntry<V> {
-    /// Key.
+    /// The encoded key, unique within the directory.
     pub key: Bytes,
     /// The node that owns the entry.
     pub node: NodeId,
-    /// Distinguishes the entry from all others of its node, including earlier ones with this key.
+    /// Distinguishes the entry from all others on the same node, including earlier ones with this key.
     pub generation: u64,
-    /// Value.
+    /// The value published by the owner.
     pub value: V,
 }
 
-/// A change of a directory. The entries of a lost node disappear without one.
+/// A change to a directory. No changes are reported for entries that disappear because their node was lost.
 #[derive(Debug)]
 pub enum DirectoryChange<V> {
     /// An entry was inserted, replaced or updated.
@@ -59,14 +59,14 @@ pub enum DirectoryChange<V> {
     Reset,
 }
 
-/// Why an entry was not inserted.
+/// Reasons why inserting or replacing an entry can fail.
 #[derive(Debug, PartialEq, Eq)]
 pub enum InsertError<V> {
-    /// The key has this other entry.
+    /// The key is occupied by the given entry.
     Taken(DirectoryEntry<V>),
     /// The entry to replace no longer exists.
     Stale,
-    /// The cluster did not decide in time. The entry may still appear, so the caller must remove it.
+    /// The write was not confirmed in time. The entry may still appear, so the caller must remove it.
     Undecided,
 }
 
@@ -91,19 +91,19 @@ impl<V: DeserializeOwned> Directory<V> {
         }
     }
 
-    /// Returns the entries of all nodes, in no order.
+    /// Returns the entries of all nodes, in arbitrary order.
     pub fn entries(&self, machine: &Machine) -> impl Iterator<Item = DirectoryEntry<V>> {
         let entries = machine.entries(self.id);
         entries.filter_map(|entry| decode(entry.to_key(), entry.owner, entry.stamp, entry.value))
     }
 
-    /// Counts the entries of a node.
+    /// Returns the number of entries owned by `node`.
     #[must_use]
     pub fn count(&self, machine: &Machine, node: NodeId) -> u64 {
         machine.owned_by(self.id, node)
     }
 
-    /// Interprets a change of the replicated state; `None` if it does not concern this directory.
+    /// Decodes a change to the replicated state. Returns `None` if it does not affect this directory.
     #[must_use]
     pub fn change(&self, change: &Change) -> Option<DirectoryChange<V>> {
         match change {
@@ -123,15 +123,15 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
     /// Inserts an entry if its key is free.
     ///
     /// # Errors
-    /// If the key is taken, or the cluster does not decide.
+    /// Fails if the key is taken or the write is not confirmed.
     pub async fn insert(&self, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
         self.propose(entry, Expect::Free).await
     }
 
-    /// Atomically replaces the entry that `node` has with this `generation`.
+    /// Atomically replaces the entry identified by `node` and `generation`.
     ///
     /// # Errors
-    /// If the key has another entry or none, or the cluster does not decide.
+    /// Fails if the key has a different entry or none, or if the write is not confirmed.
     pub async fn replace(&self, node: NodeId, generation: u64, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
         self.propose(entry, Expect::Of(node, generation)).await
     }
@@ -149,14 +149,14 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
             let mut next = Some(first);
             while let Some(put) = next {
                 if let Err(error) = membership.propose(put).await {
-                    tracing::debug!(target: "cluster", %error, "could not update a directory entry for other nodes");
+                    tracing::debug!(target: "cluster", %error, "failed to replicate directory entry update");
                 }
                 next = updates.next(generation);
             }
         });
     }
 
-    /// Removes an entry of this node. Retries until the cluster has decided or the membership is over.
+    /// Removes one of this node's entries, retrying until the removal is committed or the membership ends.
     pub async fn remove(&self, key: Bytes, generation: u64) {
         let remove = Command::Remove(Remove {
             cache: self.directory.id,

@@ -1,4 +1,4 @@
-//! Key-value tables whose entries the cache keeps when clustering is switched on or off.
+//! Key-value tables whose entries survive enabling and disabling clustering.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Entries<K, V> {
     types: PhantomData<fn(K) -> V>,
 }
 
-/// Limit for retries of a change when another write came first. Each of those writes succeeded.
+/// Maximum number of compare-and-swap attempts. Each failed attempt means that a competing write succeeded.
 const MAX_TRIES: usize = 64;
 
 impl<K, V> Entries<K, V>
@@ -40,8 +40,9 @@ where
         }
     }
 
-    /// Returns the value of a key, as known to this node. Must not be called from
-    /// [`ClusterHandler::on_state_changed`](crate::ClusterHandler::on_state_changed), which runs while the state is locked.
+    /// Looks up a key in the local state. Must not be called from
+    /// [`ClusterHandler::on_state_changed`](crate::ClusterHandler::on_state_changed), which runs while the state is
+    /// locked.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
         let found = self
@@ -52,7 +53,7 @@ where
         cached.map(|cached| cached.value)
     }
 
-    /// Returns all entries, in no order.
+    /// Returns all unexpired entries, in arbitrary order.
     #[must_use]
     pub fn entries(&self) -> Vec<(K, CachedValue<V>)> {
         let seen = self.caches.inner.backend.read(|machine, me| {
@@ -66,10 +67,10 @@ where
         seen.unwrap_or_default()
     }
 
-    /// Writes a value, also over an existing one. An entry of another node stays unchanged.
+    /// Inserts or overwrites a value. An entry owned by another node is left unchanged.
     ///
     /// # Errors
-    /// If the cluster did not decide in time. The write may still happen.
+    /// Fails if the write is not confirmed in time, in which case it may still be applied.
     pub async fn put(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
         let (key, value, until) = (bytes(key), bytes(value), ttl.until());
         if self.definition.table.kind == TableKind::Shared {
@@ -78,7 +79,7 @@ where
         let own = self.caches.inner.own_stamp;
         let mut written = self.write(&key, &value, until, own, Expect::Free).await?;
         for _ in 0..MAX_TRIES {
-            // The existing entry is this node's with another stamp, or it has expired and only was not removed yet.
+            // Overwrite an entry that is ours under a different stamp, or that has expired but not yet been removed.
             let expect = match &written {
                 WriteResult::Taken(cached) if cached.is_mine || cached.is_expired() => Expect::Stamp(cached.stamp),
                 WriteResult::Stale => Expect::Free,
@@ -89,10 +90,11 @@ where
         Ok(written)
     }
 
-    /// Changes an entry to the result of `change`, and retries when another write came first. `None` removes the entry.
+    /// Atomically replaces an entry with the result of `change`, retrying on conflict. Returning `None` removes the
+    /// entry.
     ///
     /// # Errors
-    /// If the cluster did not decide in time, or if other writes came first in every try.
+    /// Fails if the write is not confirmed in time, or if every attempt loses to a concurrent write.
     pub async fn update(
         &self,
         key: &K,
@@ -125,10 +127,10 @@ where
         Err(ProposeError::Busy)
     }
 
-    /// Removes the entry of a key. If the entries are owned by nodes, only an entry of this node is removed.
+    /// Removes an entry, unless another node owns it.
     ///
     /// # Errors
-    /// If the cluster did not decide in time. The write may still happen.
+    /// Fails if the removal is not confirmed in time, in which case it may still be applied.
     pub async fn remove(&self, key: &K) -> Result<WriteResult<V>, ProposeError> {
         let key = bytes(key);
         for _ in 0..MAX_TRIES {
@@ -169,7 +171,7 @@ where
         stamp: u64,
         expect: Expect,
     ) -> Result<WriteResult<V>, ProposeError> {
-        // Number of the write within this process. If two writes overtake each other, the later one wins.
+        // A process-wide sequence number ensures that the later write wins even if two are reordered.
         static WRITTEN: AtomicU64 = AtomicU64::new(0);
         let seq = WRITTEN.fetch_add(1, Ordering::Relaxed);
         let put = |me: NodeId| {
@@ -199,7 +201,7 @@ where
                 let me = self.caches.inner.backend.read(|_, me| Some(me)).unwrap_or(NodeId(0));
                 match self.cached(&entry, me) {
                     Some(cached) => Ok(WriteResult::Taken(cached)),
-                    // The existing entry cannot be decoded, so the caller could do nothing about it.
+                    // The conflicting entry cannot be decoded, so there is nothing the caller could act on.
                     None => Err(ProposeError::Undecided),
                 }
             }
@@ -217,7 +219,7 @@ where
                 target: "cluster",
                 cache = self.definition.table.name,
                 %error,
-                "could not decode a cache entry; the usual cause is nodes of different versions",
+                "failed to decode cache entry; nodes may be running different versions",
             );
         });
         Some(CachedValue {

@@ -1,4 +1,5 @@
-//! The lock behind a claim: one node holds it until it releases it, dies, or the lease of the lock ends.
+//! The distributed lock underlying a claim. A node holds the lock until it releases it or dies, or the lock's lease
+//! expires.
 
 use std::time::Duration;
 
@@ -11,24 +12,26 @@ use super::registry::{ClusteredCache, random_id};
 use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};
 use crate::{NodeId, ProposeError, clock};
 
-/// A lock that is held. Dropping it releases it, as soon as the cluster has processed that.
+/// A held lock. Dropping it releases the lock in the background.
 ///
-/// The lease ends by the clock of the leader, so it should be long compared with the differences between the servers'
-/// clocks. A process may also be paused right after it has checked [`is_held`](Self::is_held). So an action that must
-/// not happen twice has to check the [`token`](Self::token): each holder's token is higher than all earlier ones.
+/// The lease expires by the leader's clock, so it should be long compared with the clock skew between nodes. A process
+/// can also be paused right after checking [`is_held`](Self::is_held). Actions that must not happen twice therefore
+/// have to check the [`token`](Self::token), which increases with each holder.
 #[must_use = "a lock is released when it is dropped"]
 pub(super) struct Lock {
     caches: ClusteredCache,
     cache: CacheId,
     key: Bytes,
+    /// Random request ID that makes acquisition idempotent.
     request: u64,
+    /// Fencing token, or 0 if the lock has not been acquired or has been released.
     token: u64,
     until: Instant,
     runtime: Handle,
 }
 
 impl Lock {
-    /// Takes a lock in a cache that holds locks; `None` if another holder has it.
+    /// Tries to acquire `key` in the lock table `cache`. Returns `None` if it is already locked.
     pub(super) async fn take(
         caches: &ClusteredCache,
         cache: CacheId,
@@ -48,13 +51,13 @@ impl Lock {
         Ok(is_taken.then_some(lock))
     }
 
-    /// Fencing token: higher than that of every earlier holder.
+    /// Returns the fencing token, which is higher than that of any earlier holder.
     #[must_use]
     pub(super) fn token(&self) -> u64 {
         self.token
     }
 
-    /// Returns `true` if the lock is still held, as far as this node can know.
+    /// Returns `true` if the lock is still held, to the best of this node's knowledge.
     #[must_use]
     pub(super) fn is_held(&self) -> bool {
         let backend = &self.caches.inner.backend;
@@ -65,17 +68,17 @@ impl Lock {
         Instant::now() < self.until && backend.is_active() && has_token()
     }
 
-    /// Releases the lock, and waits until the cluster has processed that.
+    /// Releases the lock and waits for the release to be committed.
     ///
     /// # Errors
-    /// If the cluster did not decide in time. The lock is free when its lease ends.
+    /// Fails if the release is not confirmed in time. The lock is then freed when its lease expires.
     pub(super) async fn release(mut self) -> Result<(), ProposeError> {
         let token = std::mem::take(&mut self.token);
         release(&self.caches, self.cache, &self.key, token).await
     }
 
     async fn claim(&mut self, lease: Duration) -> Result<bool, ProposeError> {
-        // Counted from before the request, so that the lease ends here before it ends elsewhere.
+        // Start the clock before sending the request, so that the lease expires locally first.
         let (until, now) = (Instant::now() + lease, clock::since_1970());
         let claim = |me: NodeId| {
             Command::Lock(LockRequest {
@@ -107,7 +110,7 @@ impl Drop for Lock {
         }
         let (caches, cache, key) = (self.caches.clone(), self.cache, std::mem::take(&mut self.key));
         self.runtime.spawn(async move {
-            // If this fails, the lock is free when its lease ends.
+            // If this fails, the lock is freed when its lease expires.
             let _ = release(&caches, cache, &key, token).await;
         });
     }

@@ -1,24 +1,14 @@
 //! The clustered cache: named in-memory [`tables`] that Raft replicates to every node.
 //!
-//! | kind of table | open it with | handle |
+//! | Table kind | Opened with | Handle |
 //! |---|---|---|
 //! | session directory | [`ClusteredCache::directory`] | [`Directory`] |
 //! | ownership claims | [`ClusteredCache::claims`] | [`Claims`] |
 //! | shared entries | [`ClusteredCache::entries`] | [`Entries`] |
 //!
-//! A handle stays valid for the lifetime of the process. The storage below it changes when clustering is switched on or
-//! off, or when this node is cut off and joins another group. Reads never wait and never ask another node. A write ends
-//! when the cluster has decided and this node knows the result.
-//!
-//! | to find | look in |
-//! |---|---|
-//! | table definitions and statistics | `definition` |
-//! | reading and writing, and the results | `entries`, `value` |
-//! | entries that nodes publish, and coalescing their updates | `directory`, `updates` |
-//! | one owner for each key, and how long its claim counts | `claims`, `lock`, `period` |
-//! | searching and clearing a table from the console | `browse` |
-//! | open tables of a process | `registry` |
-//! | storage of the entries: local or in the cluster, and the change between them | `backend`, `publish` |
+//! A handle stays valid for the lifetime of the process, although its backing store changes when clustering is enabled
+//! or disabled, or when this node is cut off and joins another group. Reads are local and never wait. A write completes
+//! once it is committed and this node knows the outcome.
 
 mod backend;
 mod browse;

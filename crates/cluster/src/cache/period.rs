@@ -1,4 +1,5 @@
-//! Period in which this node's claims count. It ends when the node leaves or is cut off, or joins after it was fenced.
+//! Validity periods for claims. A period ends, invalidating all claims acquired during it, when the node leaves, is cut
+//! off, or joins after being fenced.
 
 use std::sync::Arc;
 
@@ -7,10 +8,10 @@ use tokio::sync::watch;
 
 use crate::Fence;
 
-/// Current period. There is always one, but while the node is fenced, its claims do not count.
+/// Tracks the current validity period. Claims from this period are valid except while the node is fenced.
 #[derive(Default)]
 pub(super) struct Period {
-    /// Fence of this process; empty until the cluster is started.
+    /// The process's fence. Unset until the cluster is started.
     fence: ArcSwapOption<Fence>,
     number: watch::Sender<u64>,
 }
@@ -20,7 +21,7 @@ impl Period {
         *self.number.borrow()
     }
 
-    /// Returns `true` if claims from the period with this number count now.
+    /// Returns `true` if claims acquired in period `number` are currently valid.
     pub(super) fn is_current(&self, number: u64) -> bool {
         self.number() == number && self.is_active()
     }
@@ -29,19 +30,18 @@ impl Period {
         self.fence.load().as_ref().is_none_or(|fence| fence.is_open())
     }
 
-    /// Notifies when claims may have become invalid, except by the end of the lease.
+    /// Returns a receiver that is notified when claims may have become invalid for any reason other than lease expiry.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.number.subscribe()
     }
 
-    /// Waits until this node is active.
     pub(super) async fn opened(&self) {
         if let Some(fence) = self.fence.load_full() {
             fence.opened().await;
         }
     }
 
-    /// Waits until the end of the lease that this node knows now. The lease may be extended during the wait.
+    /// Sleeps until the current lease deadline. The lease may have been extended by the time this returns.
     pub(super) async fn lease_passed(&self) {
         match self.fence.load_full() {
             Some(fence) => fence.lease_passed().await,
@@ -54,12 +54,12 @@ impl Period {
         self.notify();
     }
 
-    /// Lets the holders of claims check them again.
+    /// Wakes claim holders so that they recheck their claims.
     pub(super) fn notify(&self) {
         self.number.send_modify(|_| {});
     }
 
-    /// Ends the period, and so all claims of this node.
+    /// Starts a new period, invalidating all of this node's claims.
     pub(super) fn end(&self) {
         self.number.send_modify(|number| *number += 1);
     }

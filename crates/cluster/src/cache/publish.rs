@@ -1,4 +1,4 @@
-//! Publishing the entries of a node that has become a member.
+//! Publishes a node's local cache entries to the cluster after it joins.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,9 +11,9 @@ use super::backend::{CacheBackend, STANDALONE, UnpublishedEntries, own, shared};
 use crate::state::{Command, Expect, Outcome, Put};
 use crate::{Membership, NodeId};
 
-/// Limit for commands in flight. While one batch is sent, the next one gathers.
+/// Maximum number of concurrent proposals. Lets the next batch accumulate while one is being sent.
 const MAX_IN_FLIGHT: usize = 512;
-/// Delay before a command is proposed again that the cluster did not decide on.
+/// Delay before retrying an unconfirmed proposal.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Publishes all entries, unless the membership ends first.
@@ -42,7 +42,7 @@ pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>
             tracing::info!(
                 target: "cluster",
                 entries,
-                "cache entries of this node were dropped: another node already had their keys",
+                "dropped local cache entries whose keys were already owned by another node",
             );
         }
     }
@@ -83,7 +83,7 @@ fn puts(unpublished: &UnpublishedEntries, membership: &Membership, me: NodeId, d
         Definition::locks(definition.table.id),
         me,
     ));
-    // The group that this node was cut off from has continued. Shared entries that it has removed must not come back.
+    // A group that this node is rejoining has kept running, so do not resurrect shared entries it has since removed.
     if unpublished.left_group != Some(membership.group()) {
         puts.extend(shared(&unpublished.machine, definition.table.id));
     }

@@ -1,4 +1,4 @@
-//! The entry point of the clustered cache, and the tables that this process has opened.
+//! The `ClusteredCache` handle and its registry of open tables.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,7 +16,7 @@ use super::{Claims, Directory, Entries, publish};
 use crate::state::{CacheId, Command};
 use crate::{Fence, Membership, clock};
 
-/// This node's replica of the clustered cache. Clones share it.
+/// This node's replica of the clustered cache. Clones refer to the same replica.
 #[derive(Clone)]
 pub struct ClusteredCache {
     pub(super) inner: Arc<Inner>,
@@ -25,9 +25,9 @@ pub struct ClusteredCache {
 pub(super) struct Inner {
     pub(super) backend: CacheBackend,
     pub(super) registered: Mutex<BTreeMap<CacheId, RegisteredCache>>,
-    /// Stamp that this process uses again and again for entries that it owns.
+    /// Stamp that this process reuses for the entries it owns.
     pub(super) own_stamp: u64,
-    /// Period in which claims count.
+    /// Current validity period for claims.
     pub(super) period: Period,
 }
 
@@ -36,8 +36,9 @@ pub(super) struct RegisteredCache {
     pub(super) name: &'static str,
     kind: TableKind,
     pub(super) description: CacheDescription,
-    /// `None` for a [`Directory`], whose user republishes the entries.
+    /// `None` for a [`Directory`], whose entries are republished by the caller.
     definition: Option<Definition>,
+    /// Returns the table's hit and miss counts.
     lookups: Arc<dyn Fn() -> (u64, u64) + Send + Sync>,
 }
 
@@ -48,7 +49,7 @@ impl Default for ClusteredCache {
 }
 
 impl ClusteredCache {
-    /// Creates the cache of a standalone process, until a [`Cluster`](crate::Cluster) is started with it.
+    /// Creates an empty cache, which is local until it is passed to a [`Cluster`](crate::Cluster).
     #[must_use]
     pub fn new() -> Self {
         let inner = Inner {
@@ -63,7 +64,7 @@ impl ClusteredCache {
     /// Opens a key-value table.
     ///
     /// # Panics
-    /// If the table holds claims, or its ID or name is in use.
+    /// Panics if the table is a claims table, or if its ID or name is already in use.
     #[must_use]
     pub fn entries<K, V>(&self, definition: Definition) -> Entries<K, V>
     where
@@ -81,7 +82,7 @@ impl ClusteredCache {
             Some(membership) => {
                 let runtime = membership.runtime().clone();
                 runtime.spawn(async move {
-                    // If the cluster does not decide, the next membership sets the bound.
+                    // If this fails, the bound is set on the next join.
                     let _ = membership.propose(bound).await;
                 });
             }
@@ -89,10 +90,11 @@ impl ClusteredCache {
         Entries::new(self.clone(), definition, counters)
     }
 
-    /// Opens a directory. Its user keeps an index of its own, whose hits and misses `lookups` returns.
+    /// Opens a directory. The caller maintains its own index, and reports that index's hits and misses through
+    /// `lookups`.
     ///
     /// # Panics
-    /// If the table is of another kind, or its ID or name is in use.
+    /// Panics if the table is not a directory, or if its ID or name is already in use.
     pub fn directory<V>(
         &self,
         table: Table,
@@ -107,7 +109,8 @@ impl ClusteredCache {
     /// Opens a table of ownership claims.
     ///
     /// # Panics
-    /// If the table is of another kind, if its ID or name is in use, or outside of a tokio runtime.
+    /// Panics if the table is not a claims table, if its ID or name is already in use, or if called outside a Tokio
+    /// runtime.
     #[must_use]
     pub fn claims<K: Serialize + DeserializeOwned + Display>(&self, table: Table) -> Claims<K> {
         assert_eq!(table.kind, TableKind::Claims, "{}", table.name);
@@ -131,7 +134,7 @@ impl ClusteredCache {
         let mut registered = self.inner.registered.lock();
         assert!(
             registered.values().all(|other| other.name != name),
-            "there is already a table with the name {name}"
+            "duplicate table name {name}"
         );
         let new = RegisteredCache {
             name,
@@ -140,11 +143,11 @@ impl ClusteredCache {
             definition,
             lookups: Arc::new(lookups),
         };
-        // Claims also occupy the plain ID of their table.
+        // A claims table also reserves its ID without the lock bit.
         let is_same = |other: &CacheId| other.0 | Definition::LOCKS == id.0 | Definition::LOCKS;
         assert!(
             !registered.keys().any(is_same),
-            "table {name} has the ID of another table"
+            "duplicate ID for table {name}"
         );
         registered.insert(id, new);
     }
@@ -152,7 +155,7 @@ impl ClusteredCache {
     /// Returns the statistics of all tables, sorted by name.
     #[must_use]
     pub fn info(&self) -> Vec<Info> {
-        // Release our lock before taking the cluster's.
+        // Release our lock before taking the replicated state's.
         let registered = self.inner.registered.lock().clone();
         let mut infos: Vec<Info> = registered
             .iter()
@@ -189,35 +192,35 @@ impl ClusteredCache {
             .collect()
     }
 
-    /// Returns the membership that these caches use.
+    /// Returns the membership backing the cache, or `None` if the entries are local.
     pub(crate) fn membership(&self) -> Option<Arc<Membership>> {
         self.inner.backend.membership()
     }
 
-    /// Sets the fence of this process. Claims do not count while it is closed.
+    /// Sets the process's fence. Claims are invalid while it is closed.
     pub(crate) fn set_fence(&self, fence: &Arc<Fence>) {
         self.inner.period.set_fence(fence);
     }
 
-    /// Switches to the cluster's entries. Called while the cluster's state is locked.
+    /// Switches to the replicated state. Called while that state is locked.
     pub(crate) fn enter(&self, membership: &Arc<Membership>) {
         if !self.inner.period.is_active() {
-            // While this node was fenced, others may have had the keys that it had claimed.
+            // Other nodes may have owned our keys while we were fenced.
             self.inner.period.end();
         }
         self.inner.backend.enter(membership, &self.definitions());
     }
 
-    /// Publishes this node's entries in the cluster.
+    /// Publishes this node's entries to the cluster.
     pub(crate) async fn publish(&self, membership: &Arc<Membership>) {
         publish::publish(&self.inner.backend, membership, &self.definitions()).await;
-        // Another node may have the same keys.
+        // Some claims may have been lost to a node that already owned the key.
         self.inner.period.notify();
     }
 
     /// Switches to local entries after this node has left the cluster.
     pub(crate) fn leave(&self) {
-        // The cluster will give this node's keys to others.
+        // The cluster is now free to reassign this node's keys.
         self.inner.period.end();
         self.inner.backend.leave(&self.definitions());
     }
@@ -234,7 +237,7 @@ impl ClusteredCache {
     }
 }
 
-/// Random number, unique in practice.
+/// Returns a random ID that is unique for practical purposes.
 pub(super) fn random_id() -> u64 {
     u64::from_be_bytes(base::random::bytes())
 }

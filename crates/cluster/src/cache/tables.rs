@@ -23,29 +23,29 @@ tables! {
     ROOMS = (10, "rooms", Claims);
     /// The node that each external component is connected to.
     COMPONENTS = (11, "components", Claims);
-    /// The node that serialises the changes of each pubsub service.
+    /// The node that serializes changes to each PubSub service.
     PUBSUB = (12, "pubsub", Claims);
     /// The node that numbers events and sends webhooks.
     EVENTS = (13, "events", Claims);
 }
 
-/// A table of the clustered cache.
+/// Identifies a table in the clustered cache.
 #[derive(Debug, Clone, Copy)]
 pub struct Table {
     pub(super) id: CacheId,
-    /// Name for administrators.
+    /// Name shown to administrators.
     pub name: &'static str,
     pub(super) kind: TableKind,
 }
 
-/// Who owns the entries of a table.
+/// Ownership model of a table's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TableKind {
     /// Each entry belongs to the node that wrote it, and is removed when that node dies.
     Directory,
-    /// Each entry gives one node the exclusive right to act for its key.
+    /// Each entry gives one node the exclusive right to act on its key.
     Claims,
-    /// Entries have no owner and survive every node. The oldest are evicted when the table is full.
+    /// Entries have no owner and survive the loss of any node. The oldest are evicted when the table is full.
     Shared,
 }
 
@@ -53,10 +53,10 @@ impl Table {
     /// Defines a table.
     ///
     /// # Panics
-    /// If `id` is 128 or more: claims are stored under their table's ID with the highest bit set.
+    /// Panics if `id` is 128 or greater, because claims are stored under their table's ID with the high bit set.
     #[must_use]
     pub const fn new(id: u8, name: &'static str, kind: TableKind) -> Self {
-        assert!(id < super::Definition::LOCKS, "this table ID is reserved");
+        assert!(id < super::Definition::LOCKS, "table ID must be less than 128");
         Self {
             id: CacheId(id),
             name,
@@ -66,7 +66,7 @@ impl Table {
 }
 
 impl TableKind {
-    /// Label for administrators.
+    /// Returns the label shown to administrators.
     #[must_use]
     pub const fn label(self) -> StaticText {
         match self {

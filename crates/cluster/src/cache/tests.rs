@@ -1,4 +1,4 @@
-//! Caches on a standalone server. `tests/integration/engine` tests the same handles in a cluster.
+//! Tests for the cache on a standalone node. See `tests/integration/engine` for the clustered case.
 
 #![allow(clippy::unwrap_used)]
 
@@ -54,7 +54,7 @@ async fn a_written_value_is_read() {
         assert_eq!(words.entries()[0].1.is_mine, kind == TableKind::Directory);
         let set = words.update(&a, |_| Some((5, Ttl::ForEver))).await;
         assert_eq!(set, Ok(WriteResult::Done));
-        // The value that was set has another stamp. `put` replaces it anyway.
+        // `update` assigned a new stamp, which must not stop `put` from overwriting the entry.
         assert_eq!(words.put(&a, &7, Ttl::ForEver).await, Ok(WriteResult::Done));
         let add = |cached: Option<&super::CachedValue<u32>>| {
             Some((cached.map_or(0, |cached| cached.value) + 1, Ttl::ForEver))
@@ -80,7 +80,7 @@ async fn entries_and_locks_expire() {
     assert!(take_lock(&caches, short).await.is_none());
     tokio::time::sleep(short).await;
     assert!(!lock.is_held());
-    assert_eq!(words.get(&a), None, "expired, although it was not removed yet");
+    assert_eq!(words.get(&a), None, "expired entry should be hidden before it is removed");
     assert_eq!(
         words
             .update(&a, |cached| cached.is_none().then_some((2, Ttl::For(short))))

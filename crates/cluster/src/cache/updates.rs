@@ -1,14 +1,16 @@
-//! Changes of this node's sessions on their way into the session directory. A client can change its session faster
-//! than the cluster decides. Then only the newest change waits, because it has the whole entry.
+//! Coalescing of session directory updates.
+//!
+//! A client can change its session faster than the cluster can commit the updates. Since each update carries the whole
+//! entry, only the latest one needs to be queued.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-/// Maximum number of changes of one session that are proposed at the same time. A usual login has fewer.
+/// Maximum number of concurrent proposals per session. A typical login needs fewer.
 const PROPOSALS_MAX: usize = 4;
 
-/// Changes by the generation of their session.
+/// In-flight and queued updates, keyed by session generation.
 pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
 
 struct Updates<T> {
@@ -23,8 +25,8 @@ impl<T> Default for PendingUpdates<T> {
 }
 
 impl<T> PendingUpdates<T> {
-    /// Adds a change. Returns it if the caller must propose it, and call [`Self::next`] afterwards. `create`
-    /// runs under the lock, so the change that waits is the one that was created last.
+    /// Registers an update. If it is returned, the caller must propose it and then call [`Self::next`]; otherwise it
+    /// has been queued. `create` runs under the lock, so the queued update is always the most recently created.
     pub(super) fn begin(&self, generation: u64, create: impl FnOnce() -> T) -> Option<T> {
         let mut sessions = self.0.lock();
         let change = create();
@@ -40,7 +42,7 @@ impl<T> PendingUpdates<T> {
         Some(change)
     }
 
-    /// Ends a proposal. Returns the next change, like [`Self::begin`].
+    /// Completes a proposal and returns the queued update, if any, under the same contract as [`Self::begin`].
     pub(super) fn next(&self, generation: u64) -> Option<T> {
         let mut sessions = self.0.lock();
         let updates = sessions.get_mut(&generation)?;
@@ -64,7 +66,7 @@ mod tests {
         let updates = PendingUpdates::default();
         let proposed = (0..100).filter_map(|change| updates.begin(1, || change));
         assert_eq!(proposed.count(), PROPOSALS_MAX);
-        assert_eq!(updates.begin(2, || 7), Some(7), "another session does not wait");
+        assert_eq!(updates.begin(2, || 7), Some(7), "other sessions should be unaffected");
         assert_eq!(updates.next(2), None);
         assert_eq!(updates.next(1), Some(99));
         assert!((0..PROPOSALS_MAX).all(|_| updates.next(1).is_none()));

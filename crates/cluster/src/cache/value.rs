@@ -1,4 +1,4 @@
-//! Cached values and the results of writes.
+//! Cached values and write results.
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -6,18 +6,18 @@ use serde::Serialize;
 
 use crate::{NodeId, clock};
 
-/// A cached value.
+/// A cached value with its metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CachedValue<V> {
-    /// The value.
+    /// The decoded value.
     pub value: V,
     /// Changes with every write, except when a node repeats [`Entries::put`](super::Entries::put) for its own key.
     pub stamp: u64,
-    /// Owner; `None` for a shared entry. A standalone server has the id 0.
+    /// The owning node, or `None` for a shared entry. A standalone node has ID 0.
     pub owner: Option<NodeId>,
     /// `true` if this node is the owner.
     pub is_mine: bool,
-    /// Expiry time.
+    /// Expiry time, or `None` if the entry never expires.
     pub until: Option<Timestamp>,
 }
 
@@ -26,9 +26,9 @@ pub struct CachedValue<V> {
 pub enum WriteResult<V> {
     /// The value was written.
     Done,
-    /// The key has another value.
+    /// The write conflicted with this existing value.
     Taken(CachedValue<V>),
-    /// The value that was to be changed does not exist any more.
+    /// The entry to be changed no longer exists.
     Stale,
     /// The cache is full of entries that must not be evicted.
     Full,
@@ -47,6 +47,6 @@ pub(super) fn is_alive(expires_at_micros: Option<i64>) -> bool {
 
 pub(super) fn bytes(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value)
-        .expect("plain data can be serialised")
+        .expect("serializing plain data cannot fail")
         .into()
 }

@@ -1,5 +1,5 @@
-//! The beacon: a multicast datagram with the addresses that a node listens on. It is signed, so that outsiders cannot
-//! make nodes connect to other addresses. A replayed beacon only repeats what its node once sent.
+//! Beacons: multicast datagrams that announce a node's listening addresses. They are signed so that an outsider cannot
+//! direct nodes to arbitrary addresses. Replaying a beacon only repeats what a genuine node once announced.
 //!
 //! ```text
 //! "HRTH"  version  sender (8)  count  [ 4|6  address (4|16)  port (2) ] × count  tag (16)
@@ -16,9 +16,9 @@ const MAGIC: &[u8; 4] = b"HRTH";
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 4 + 1 + 8 + 1;
 const TAG_BYTES: usize = 16;
-/// Limit for the addresses in a beacon. A node usually listens on one or two.
+/// Maximum number of addresses in a beacon. A node usually listens on one or two.
 pub(super) const MAX_ADDRESSES: usize = 8;
-/// Limit for the size of a beacon. It fits into one datagram in every network.
+/// Maximum beacon size, small enough for a single datagram on any network.
 pub(super) const MAX_BYTES: usize = HEADER_BYTES + MAX_ADDRESSES * (1 + 16 + 2) + TAG_BYTES;
 
 /// Key for signing beacons.
@@ -41,10 +41,10 @@ impl fmt::Debug for BeaconKey {
     }
 }
 
-/// Content of a beacon.
+/// A decoded beacon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Beacon {
-    /// Random id of the sender, so that it recognises its own beacons.
+    /// Random ID that lets the sender recognize its own beacons.
     pub(super) sender: u64,
     /// Addresses that the sender listens on.
     pub(super) addresses: Vec<SocketAddr>,
@@ -53,16 +53,16 @@ pub(super) struct Beacon {
 /// Reason for ignoring a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// The datagram is not a beacon, or is incomplete.
+    /// The datagram is not a beacon, or is truncated.
     Garbage,
     /// The version is unknown.
     Version,
-    /// The signature is wrong: a beacon of another cluster, or a forged one.
+    /// The signature is invalid, so the beacon is forged or comes from another cluster.
     Signature,
 }
 
 impl Refusal {
-    /// Name of the reason in the metrics.
+    /// Returns the metric label for this reason.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Garbage => "garbage",
@@ -73,10 +73,10 @@ impl Refusal {
 }
 
 impl Beacon {
-    /// Encodes and signs the beacon. Addresses beyond [`MAX_ADDRESSES`] are left out.
+    /// Encodes and signs the beacon. Addresses beyond [`MAX_ADDRESSES`] are omitted.
     pub(super) fn seal(&self, key: &BeaconKey) -> Vec<u8> {
         let addresses = &self.addresses[..self.addresses.len().min(MAX_ADDRESSES)];
-        let count = u8::try_from(addresses.len()).expect("there are at most eight");
+        let count = u8::try_from(addresses.len()).expect("count is at most MAX_ADDRESSES");
         let mut bytes = Vec::with_capacity(MAX_BYTES);
         bytes.extend_from_slice(MAGIC);
         bytes.push(VERSION);
@@ -101,13 +101,16 @@ impl Beacon {
         bytes
     }
 
-    /// Checks and decodes a received datagram.
+    /// Verifies and decodes a received datagram.
     pub(super) fn open(datagram: &[u8], key: &BeaconKey) -> Result<Self, Refusal> {
-        let fits = (HEADER_BYTES + TAG_BYTES..=MAX_BYTES).contains(&datagram.len());
-        let rest = datagram.strip_prefix(MAGIC).filter(|_| fits).ok_or(Refusal::Garbage)?;
+        if !(HEADER_BYTES + TAG_BYTES..=MAX_BYTES).contains(&datagram.len()) {
+        return Err(Refusal::Garbage);
+        }
+        let rest = datagram.strip_prefix(MAGIC).ok_or(Refusal::Garbage)?;
         if rest[0] != VERSION {
             return Err(Refusal::Version);
         }
+
         let (signed, tag) = datagram.split_at(datagram.len() - TAG_BYTES);
         let mut mac = mac(&key.0);
         mac.update(signed);
@@ -148,7 +151,7 @@ fn read_address(bytes: &[u8]) -> Option<(SocketAddr, &[u8])> {
 }
 
 fn mac(key: &[u8]) -> Hmac<Sha256> {
-    Hmac::new_from_slice(key).expect("HMAC takes keys of any length")
+    Hmac::new_from_slice(key).expect("HMAC accepts keys of any length")
 }
 
 #[cfg(test)]
@@ -211,10 +214,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn random_datagrams_do_no_harm(bytes in prop::collection::vec(any::<u8>(), 0..300), header: bool) {
+        fn random_datagrams_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), header: bool) {
             let datagram = if header { [&b"HRTH\x01"[..], &bytes].concat() } else { bytes };
             prop_assert!(Beacon::open(&datagram, &key()).is_err());
-            // Also if the signature is valid.
+            // The parser behind the signature check must not panic either.
             let _ = Beacon::read(&datagram);
         }
     }

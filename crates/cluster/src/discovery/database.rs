@@ -1,4 +1,4 @@
-//! Discovery by the server registry in the shared database.
+//! Discovery through the server registry in the shared database.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use super::resolve::Names;
 use super::{CandidateSender, HostPorts};
 use crate::NodeId;
 
-/// Silence after which a server is not tried any more. When it is back, it updates the registry.
+/// A server whose last heartbeat is older than this is skipped until it updates the registry again.
 const SILENT_LIMIT_MILLIS: i64 = 30_000;
-/// Interval for reading the registry. It is also read when it changes, but a silent server causes no change.
+/// Registry polling interval. Change notifications are not enough, because missed heartbeats do not trigger one.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: CandidateSender) {
@@ -20,7 +20,7 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: Candidate
         tokio::select! {
             changed = changes.changed() => {
                 if changed.is_none() {
-                    // The storage is closed. The addresses found so far stay.
+                    // Storage has been closed. Keep the addresses found so far.
                     return;
                 }
             }
@@ -28,12 +28,12 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: Candidate
         }
         match registry.servers().await {
             Ok(servers) => found.publish(names.addresses(&hosts(&servers, me)).await),
-            Err(error) => debug!(%error, "could not read the server registry"),
+            Err(error) => debug!(%error, "failed to read server registry"),
         }
     }
 }
 
-/// Returns the addresses of the other servers. An address that cannot be parsed was written by a newer version.
+/// Returns the addresses advertised by live peers. Unparsable ones must come from a newer version, and are skipped.
 fn hosts(servers: &[Server], me: NodeId) -> Vec<HostPorts> {
     let others = servers
         .iter()

@@ -1,4 +1,4 @@
-//! Discovery by DNS: SRV records, or the address records of a headless service.
+//! DNS discovery, using SRV records or the A/AAAA records of a headless service.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,15 +11,14 @@ use tracing::debug;
 
 use super::{CandidateSender, DEFAULT_PORT, DiscoveryError, HostPorts};
 
-/// Interval for looking up the name. Nothing is cached, whatever the TTL of the records: a node that starts must be
-/// found at once.
+/// Interval between lookups. Records are never cached, regardless of their TTL, so that new nodes are found promptly.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout for all queries about the name.
+/// Overall timeout for the queries in one lookup.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Limit for SRV records. Each one is a node.
+/// Maximum number of SRV records to follow. Each one represents a node.
 const MAX_TARGETS: usize = 64;
 
-/// A name and the resolver for it.
+/// Polls DNS for the configured name.
 pub(super) struct Source {
     resolver: TokioResolver,
     name: Name,
@@ -27,7 +26,9 @@ pub(super) struct Source {
 
 #[derive(Debug, PartialEq)]
 enum Name {
+    /// Resolved through SRV records.
     Service(String),
+    /// Resolved through A/AAAA records and combined with the given port.
     Host(String, u16),
 }
 
@@ -45,8 +46,8 @@ impl Source {
         loop {
             match timeout(TIMEOUT, self.addresses()).await {
                 Ok(Ok(addresses)) => found.publish(addresses),
-                Ok(Err(error)) => debug!(%error, "could not look up the DNS name of the cluster"),
-                Err(_) => debug!("timeout while looking up the DNS name of the cluster"),
+                Ok(Err(error)) => debug!(%error, "DNS discovery lookup failed"),
+                Err(_) => debug!("DNS discovery lookup timed out"),
             }
             tokio::time::sleep(LOOKUP_INTERVAL).await;
         }
@@ -76,7 +77,7 @@ impl Source {
         Ok(addresses)
     }
 
-    /// Returns no addresses if the name does not exist or has none.
+    /// Resolves a hostname. A name without records yields an empty list rather than an error.
     async fn hosts(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, NetError> {
         match self.resolver.lookup_ip(host).await {
             Err(error) if error.is_no_records_found() => Ok(Vec::new()),
@@ -95,7 +96,7 @@ impl Name {
         if host_ports.host.starts_with('_') {
             return Ok(Self::Service(host_ports.host));
         }
-        // Every node behind a name is a machine or container of its own, so one port is enough.
+        // Each record points to a separate machine or container, so there is no need to try a port range.
         let is_one = host_ports.ports.start() == host_ports.ports.end();
         let port = if is_one {
             *host_ports.ports.start()

@@ -1,4 +1,4 @@
-//! Tests against a small DNS server.
+//! Tests for DNS discovery against a stub name server.
 #![allow(clippy::unwrap_used)]
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::super::Candidates;
 use super::*;
 
-/// Records of the DNS server; `None`: it fails.
+/// The records to serve, or `None` to respond with SERVFAIL.
 type Zone = Arc<Mutex<Option<Vec<Record>>>>;
 
 struct NameServer {

@@ -6,25 +6,25 @@ use std::str::FromStr;
 
 use super::DEFAULT_PORT;
 
-/// A host, and the ports on which a node may listen there.
+/// A hostname and the ports on which a node may be listening.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPorts {
-    /// Host name or IP address.
+    /// Hostname or IP address.
     pub host: String,
     /// Port, or the range of ports to try.
     pub ports: RangeInclusive<u16>,
 }
 
-/// Error for a text that is neither `host` nor `host:port`.
+/// Error returned for a string that is neither `host` nor `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a host or host:port (an IPv6 address with a port stands in brackets)")]
+#[error("{0:?} is not a host or host:port (an IPv6 address with a port must be enclosed in brackets)")]
 pub struct InvalidHost(String);
 
 impl HostPorts {
-    /// Number of ports to try from [`DEFAULT_PORT`] on, if none is given. The same as Hazelcast. With more nodes on one
-    /// machine, the ports must be given.
+    /// Number of ports to try, starting at [`DEFAULT_PORT`], when none is specified. Matches Hazelcast. Running more
+    /// nodes than this on one machine requires explicit ports.
     pub const PORTS_TRIED: u16 = 3;
-    /// Limit for the length of a domain name.
+    /// Maximum length of a DNS name.
     const MAX_HOST_BYTES: usize = 253;
 
     fn new(host: &str, port: Option<u16>) -> Option<Self> {

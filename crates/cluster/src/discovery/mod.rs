@@ -1,14 +1,14 @@
-//! Discovery: finds addresses at which other nodes may run.
+//! Peer discovery: finds socket addresses at which other nodes may be listening.
 //!
-//! An address is only a place to connect to. The links check the key of the node there. So wrong addresses from outside
-//! can only cause useless connection attempts, and their number is limited.
+//! Discovered addresses are not trusted, since the link layer authenticates every peer. A bogus address can therefore
+//! only waste connection attempts, and the number of candidates is capped.
 //!
-//! | method | source | file |
-//! |---|---|---|
-//! | `database` | the server registry | `database` |
-//! | `multicast` | beacons of nodes in the same network | `multicast`, `announcement` |
-//! | `static` | a list from the operator | `static_list` |
-//! | `dns` | SRV or address records | `dns` |
+//! There are four methods:
+//!
+//! - `database` reads the server registry.
+//! - `multicast` exchanges beacons (see `announcement`) on the local network.
+//! - `static_list` uses a configured list.
+//! - `dns` looks up SRV or A/AAAA records.
 
 mod announcement;
 mod database;
@@ -35,23 +35,23 @@ use crate::NodeId;
 
 /// First port that a node tries to listen on, as in Hazelcast.
 pub const DEFAULT_PORT: u16 = 5701;
-/// Limit for candidate addresses. A cluster has tens of nodes with one or two addresses each.
+/// Maximum number of candidate addresses. A cluster has tens of nodes with one or two addresses each.
 pub const MAX_CANDIDATES: usize = 512;
 
-/// Addresses at which other nodes may run.
+/// Socket addresses at which peers may be listening.
 pub type Candidates = BTreeSet<SocketAddr>;
 
-/// Method of finding other nodes.
+/// A peer discovery method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Method {
     /// The server registry in the shared database.
     #[default]
     Database,
-    /// Multicast in the local network.
+    /// Multicast on the local network.
     Multicast,
-    /// A list of addresses from the operator.
+    /// A list configured by the administrator.
     Static,
-    /// DNS records of a name.
+    /// SRV or A/AAAA records.
     Dns,
 }
 
@@ -59,7 +59,7 @@ impl Choice for Method {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Database, "database", StaticText("Shared database")),
         (Self::Multicast, "multicast", StaticText("Multicast")),
-        (Self::Static, "static", StaticText("List of addresses")),
+        (Self::Static, "static", StaticText("Static list")),
         (Self::Dns, "dns", StaticText("DNS name")),
     ];
 }
@@ -68,78 +68,78 @@ impl Choice for Method {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(LastingAccess, Outbound)]
 pub struct Settings {
-    /// Servers can find each other through their shared database, multicast on the local network, a list of addresses,
-    /// or a DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
-    #[property("cluster.discovery", "How servers find each other", restart)]
+    /// Nodes can discover each other through their shared database, multicast on the local network, a static list, or a
+    /// DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
+    #[property("cluster.discovery", "Node discovery method", restart)]
     pub method: Method,
-    /// For static discovery. Enter each server as host or host:port. Without a port, 5701 to 5703 are tried. Replaces
-    /// Hazelcast's tcp-ip members.
-    #[property("cluster.discovery.static", "Addresses of the other servers", list = PLACES, restart)]
+    /// Used for static discovery. Enter each node as host or host:port. Without a port, 5701 to 5703 are tried.
+    /// Replaces Hazelcast's tcp-ip members.
+    #[property("cluster.discovery.static", "Static peer list", list = PLACES, restart)]
     pub hosts: Vec<String>,
-    /// For DNS discovery. Use _service._tcp.domain for SRV records, or host or host:port for address records, as with a
-    /// Kubernetes headless service. Replaces Hazelcast's service-dns.
-    #[property("cluster.discovery.dns", "DNS name of the servers", text = NAME, restart)]
+    /// Used for DNS discovery. Enter _service._tcp.domain for SRV records, or host or host:port for A/AAAA records, as
+    /// with a Kubernetes headless service. Replaces Hazelcast's service-dns.
+    #[property("cluster.discovery.dns", "Discovery DNS name", text = NAME, restart)]
     pub dns_name: String,
     /// Used for multicast discovery. Replaces Hazelcast's multicast-group and multicast-port.
     #[property("cluster.discovery.multicast_address", "Multicast group and port", text = GROUP, restart)]
     #[default(SocketAddrV4::new(Ipv4Addr::new(224, 2, 2, 3), 54_327))]
     pub multicast: SocketAddrV4,
-    /// Selects the network interface for multicast; 0.0.0.0 lets the system choose. The address differs on each
+    /// Selects the network interface for multicast; 0.0.0.0 lets the system choose. The IP address differs on each
     /// machine, so set it with --node. Replaces Hazelcast's interfaces.
     #[property(
-        "cluster.discovery.multicast_interface", "This machine’s address for multicast", text = INTERFACE, restart
+        "cluster.discovery.multicast_interface", "Multicast interface IP address", text = INTERFACE, restart
     )]
     #[default(Ipv4Addr::UNSPECIFIED)]
     pub multicast_interface: Ipv4Addr,
-    /// How many routers multicast packets may cross; 0 keeps them on this machine. Replaces Hazelcast's
-    /// multicast-time-to-live.
+    /// Maximum number of routers that multicast packets may cross (TTL); 0 keeps them on this machine. Replaces
+    /// Hazelcast's multicast-time-to-live.
     #[property("cluster.discovery.multicast_hops", "Multicast hop limit", range = 0..=255, restart)]
-    // The same as Hazelcast: reaches a site, not the whole Internet.
+    // Hazelcast's default, which confines packets to the site.
     #[default(32)]
     pub multicast_hops: u8,
 }
 
-/// Error when discovery is started.
+/// Errors that prevent discovery from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum DiscoveryError {
-    /// An address in the list is invalid.
+    /// A configured hostname or port is invalid.
     #[error(transparent)]
     Host(#[from] InvalidHost),
-    /// `static` without an address.
-    #[error("static discovery needs the addresses of the other nodes")]
+    /// The static peer list is empty.
+    #[error("static discovery requires at least one peer")]
     NoHosts,
-    /// `static` with too many addresses.
-    #[error("static discovery takes at most {} addresses", static_list::MAX_HOSTS)]
+    /// The static peer list is too long.
+    #[error("static discovery supports at most {} peers", static_list::MAX_HOSTS)]
     TooManyHosts,
-    /// `dns` without a name.
-    #[error("discovery by DNS needs a name")]
+    /// No DNS name is configured.
+    #[error("DNS discovery requires a name")]
     NoName,
-    /// The system's DNS settings cannot be used.
-    #[error("the DNS settings of this system cannot be used: {0}")]
+    /// The system's DNS configuration is unusable.
+    #[error("failed to load the system DNS configuration: {0}")]
     Resolver(String),
-    /// The address is not a multicast group.
+    /// The configured IP address is not a multicast group.
     #[error("{0} is not a multicast group (224.0.0.0 to 239.255.255.255)")]
     NotMulticast(Ipv4Addr),
-    /// The socket for beacons could not be opened.
-    #[error("multicast beacons cannot be sent or received: {0}")]
+    /// A multicast socket could not be opened.
+    #[error("failed to open multicast socket: {0}")]
     Socket(#[from] io::Error),
 }
 
-/// Data of this node that discovery needs.
+/// Describes this node to discovery.
 #[derive(Clone)]
 pub struct LocalNode {
-    /// Node id.
+    /// This node's ID, used to skip its own registry entry.
     pub node: NodeId,
-    /// Addresses that this node listens on. Other nodes replace an unspecified address with the one that the beacon
-    /// came from.
+    /// Socket addresses that this node listens on. Peers replace an unspecified IP address with the beacon's source
+    /// address.
     pub addresses: Vec<SocketAddr>,
-    /// Server registry.
+    /// The server registry, used by database discovery.
     pub registry: storage::Cluster,
     /// Key for signing beacons.
     pub beacon_key: BeaconKey,
 }
 
-/// Running discovery. Dropping it stops the search.
+/// Handle to the discovery task, which stops when the handle is dropped.
 #[derive(Debug)]
 pub struct Discovery {
     candidates: watch::Receiver<Candidates>,
@@ -147,10 +147,10 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Starts the search. Must be called in a tokio runtime.
+    /// Spawns the discovery task. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// If the settings cannot be used. The text is for the operator.
+    /// Fails if the settings are unusable, with a message intended for the administrator.
     pub fn start(settings: &Settings, local: LocalNode) -> Result<Self, DiscoveryError> {
         let (sender, candidates) = watch::channel(Candidates::new());
         let found = CandidateSender {
@@ -169,28 +169,28 @@ impl Discovery {
         })
     }
 
-    /// Returns the addresses found, without this node's own, as a value that can be watched. An address stays as long
-    /// as its source contains it. A source that does not answer removes nothing.
+    /// Subscribes to the discovered addresses, excluding this node's own. An address is kept as long as the discovery
+    /// method reports it, and a failed lookup removes nothing.
     #[must_use]
     pub fn candidates(&self) -> watch::Receiver<Candidates> {
         self.candidates.clone()
     }
 }
 
-/// Receives the addresses that a method has found.
+/// Publishes the addresses found by a discovery method.
 struct CandidateSender {
     sender: watch::Sender<Candidates>,
     own: Candidates,
 }
 
 impl CandidateSender {
-    /// Replaces the addresses found before.
+    /// Replaces the set of candidates, notifying subscribers if it has changed.
     fn publish(&self, addresses: impl IntoIterator<Item = SocketAddr>) {
         let others = addresses.into_iter().filter(|address| !self.own.contains(address));
         let mut candidates = Candidates::new();
         for address in others {
             if candidates.len() == MAX_CANDIDATES {
-                warn!("discovery found more than {MAX_CANDIDATES} addresses; the rest is ignored");
+                warn!("discovery found more than {MAX_CANDIDATES} addresses; ignoring the rest");
                 break;
             }
             candidates.insert(address);
@@ -221,7 +221,7 @@ const NAME: Check = Check {
     is_allowed: |text| text.is_empty() || text.parse::<HostPorts>().is_ok(),
 };
 const PLACES: Check = Check {
-    allowed: StaticText("hosts, such as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
+    allowed: StaticText("hostnames or IP addresses, such as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
     is_allowed: |text| text.parse::<HostPorts>().is_ok(),
 };
 

@@ -1,4 +1,4 @@
-//! Discovery by multicast: each node sends its addresses to the local network every second.
+//! Multicast discovery: each node announces its addresses to the local network once a second.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,9 +13,9 @@ use tracing::debug;
 use super::announcement::{Beacon, MAX_BYTES};
 use super::{BeaconKey, CandidateSender, DiscoveryError, LocalNode, MAX_CANDIDATES, Settings};
 
-/// Interval between beacons. A new node is answered at once.
+/// Interval between periodic beacons. An extra one is sent whenever a new node appears.
 const BEACON_INTERVAL: Duration = Duration::from_secs(1);
-/// Silence after which a node is forgotten. Single beacons get lost, but not ten in a row.
+/// Time without a beacon after which an address expires. Tolerates occasional packet loss.
 const SILENT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Sends beacons and receives those of other nodes.
@@ -49,7 +49,7 @@ impl MulticastSocket {
         let mut heard = HeardAddresses::default();
         let mut ticks = interval(BEACON_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // One byte more than the largest beacon, so that a longer datagram is recognised.
+        // One extra byte, to detect oversized datagrams.
         let mut buffer = [0; MAX_BYTES + 1];
         loop {
             let is_new = tokio::select! {
@@ -60,8 +60,8 @@ impl MulticastSocket {
                 received = self.recv_socket.recv_from(&mut buffer) => match received {
                     Ok((length, from)) => self.on_datagram(&buffer[..length], from, &mut heard).await,
                     Err(error) => {
-                        debug!(%error, "could not receive multicast beacons");
-                        // The socket may continue to fail, so wait for the next tick.
+                        debug!(%error, "failed to receive multicast beacon");
+                        // Wait for the next tick to avoid spinning on a persistent error.
                         ticks.tick().await;
                         false
                     }
@@ -91,7 +91,7 @@ impl MulticastSocket {
             is_new |= heard.record(with_source_ip(address, from), now);
         }
         if is_new {
-            // Answer at once, so that a new node does not have to wait. Known nodes are not answered.
+            // Reply immediately so that the new node need not wait for the next periodic beacon.
             self.send_beacon().await;
         }
         is_new
@@ -103,12 +103,12 @@ impl MulticastSocket {
         }
         let datagram = self.beacon.seal(&self.key);
         if let Err(error) = self.send_socket.send_to(&datagram, self.group).await {
-            debug!(%error, "could not send a multicast beacon");
+            debug!(%error, "failed to send multicast beacon");
         }
     }
 }
 
-/// Replaces an unspecified address with the one that the beacon came from.
+/// Replaces an unspecified IP address with the beacon's source address.
 fn with_source_ip(mut address: SocketAddr, from: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(from.ip());
@@ -116,11 +116,11 @@ fn with_source_ip(mut address: SocketAddr, from: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Opens the receiving socket. Several processes on one machine can receive the same group.
+/// Opens the receiving socket, allowing other processes on this machine to join the same group.
 fn bind_receiver(group: SocketAddrV4, interface: Ipv4Addr) -> io::Result<UdpSocket> {
     let socket = socket()?;
     socket.set_reuse_address(true)?;
-    // Bound to the group, so that datagrams to this machine alone are ignored.
+    // Binding to the group address filters out unicast datagrams.
     socket.bind(&SocketAddr::from(group).into())?;
     socket.join_multicast_v4(group.ip(), &interface)?;
     UdpSocket::from_std(socket.into())
@@ -142,14 +142,15 @@ fn socket() -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Addresses from beacons, and when they were last received.
+/// Tracks when each address was last announced.
 #[derive(Default)]
 struct HeardAddresses {
     last: BTreeMap<SocketAddr, Instant>,
 }
 
 impl HeardAddresses {
-    /// Records an address. Returns whether it is new. Above the limit new addresses are ignored.
+    /// Records an announcement and returns whether the address was added. New addresses are ignored once the limit is
+    /// reached.
     fn record(&mut self, address: SocketAddr, now: Instant) -> bool {
         if let Some(last) = self.last.get_mut(&address) {
             *last = now;
@@ -162,7 +163,7 @@ impl HeardAddresses {
         fits
     }
 
-    /// Removes silent addresses. Returns whether there were any.
+    /// Removes expired addresses and returns whether there were any.
     fn remove_silent(&mut self, now: Instant) -> bool {
         let before = self.last.len();
         self.last.retain(|_, last| now.duration_since(*last) <= SILENT_LIMIT);

@@ -1,4 +1,4 @@
-//! Tests on the loopback interface.
+//! Tests for multicast discovery on the loopback interface.
 #![allow(clippy::unwrap_used)]
 
 use tokio::sync::watch;
@@ -8,7 +8,7 @@ use super::*;
 use crate::NodeId;
 use storage::{Options, Storage};
 
-/// A group for this test alone: its port is not in use.
+/// Returns settings with an unused port, which isolates the test from others.
 fn settings() -> Settings {
     let port = std::net::UdpSocket::bind("127.0.0.1:0")
         .unwrap()
@@ -52,7 +52,7 @@ async fn nodes_find_each_other_and_ignore_foreign_beacons() {
     for junk in [&b""[..], b"HRTH", &[0xff; 1_400]] {
         noise.send_to(junk, settings.multicast).await.unwrap();
     }
-    // This node listens on all addresses, so the others use the address that its beacons come from.
+    // This node listens on the wildcard address, so peers use its beacons' source address.
     let two = Discovery::start(&settings, local_node(&["0.0.0.0:5702"], b"ours").await).unwrap();
     let mut two = (two.candidates(), two);
     wait_for(&mut one.0, &["127.0.0.1:5702"]).await;

@@ -1,4 +1,4 @@
-//! Resolving host names to addresses, with the system's resolver.
+//! Hostname resolution using the system resolver.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,20 +11,20 @@ use tracing::debug;
 
 use super::HostPorts;
 
-/// Timeout for one name. It is looked up again in the next round.
+/// Timeout for a single lookup, which is retried in the next round.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limit for the addresses of one name. A name is a node, which has few addresses.
+/// Maximum number of IP addresses per name. A name identifies one node, so a few are enough.
 const MAX_ADDRESSES: usize = 16;
 
-/// Resolver that remembers the last addresses of each name, in case a later lookup fails.
+/// A resolver that falls back to a name's last known addresses when a lookup fails.
 #[derive(Default)]
 pub(super) struct Names {
     known: HashMap<String, Vec<IpAddr>>,
 }
 
 impl Names {
-    /// Returns all addresses of all hosts. Names are looked up in parallel. Names that are not in the list any more are
-    /// forgotten.
+    /// Resolves `hosts` concurrently and returns every combination of IP address and port. Evicts cached names that are
+    /// no longer listed.
     pub(super) async fn addresses(&mut self, hosts: &[HostPorts]) -> Vec<SocketAddr> {
         let lookups = join_all(hosts.iter().map(look_up)).await;
         let mut before = std::mem::take(&mut self.known);
@@ -48,7 +48,7 @@ impl Names {
     }
 }
 
-/// Looks up a host; `None` if there is no answer.
+/// Resolves a hostname, returning `None` on failure or timeout.
 async fn look_up(host_ports: &HostPorts) -> Option<Vec<IpAddr>> {
     if let Some(ip) = host_ports.ip() {
         return Some(vec![ip]);
@@ -57,7 +57,7 @@ async fn look_up(host_ports: &HostPorts) -> Option<Vec<IpAddr>> {
     match timeout(LOOKUP_TIMEOUT, lookup_host((host_ports.host.as_str(), port))).await {
         Ok(Ok(found)) => Some(found.map(|address| address.ip()).take(MAX_ADDRESSES).collect()),
         Ok(Err(error)) => {
-            debug!(host = host_ports.host, %error, "could not look up the host name");
+            debug!(host = host_ports.host, %error, "failed to resolve hostname");
             None
         }
         Err(_) => None,

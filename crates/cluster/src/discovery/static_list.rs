@@ -1,16 +1,16 @@
-//! Discovery by a list of addresses from the operator.
+//! Discovery from a static list of peers.
 
 use std::time::Duration;
 
 use super::resolve::Names;
 use super::{CandidateSender, DiscoveryError, HostPorts, Settings};
 
-/// Limit for the list. Each entry is a node, or a few on one machine.
+/// Maximum list length. Each entry represents one node, or a few on the same machine.
 pub(super) const MAX_HOSTS: usize = 64;
-/// Interval for looking up the names again, because their addresses may change.
+/// Interval at which hostnames are re-resolved, since their IP addresses may change.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Parses the list in the settings.
+/// Parses and validates the configured peer list.
 pub(super) fn hosts(settings: &Settings) -> Result<Vec<HostPorts>, DiscoveryError> {
     let hosts = settings.hosts.iter().map(|text| text.parse());
     match hosts.collect::<Result<Vec<HostPorts>, _>>()? {

@@ -1,4 +1,4 @@
-//! The cluster's handle for the rest of the server.
+//! The `Cluster` handle, through which the rest of the server starts, observes and stops clustering.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,84 +26,84 @@ use crate::{NodeId, Settings};
 /// Options for starting the cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Unique key of this server, the same after every restart.
+    /// Uniquely identifies this installation across restarts.
     pub server_key: String,
-    /// Name for the console.
+    /// Node name shown in the admin console.
     pub name: String,
-    /// Version of the server.
+    /// Hearth version reported to peers.
     pub version: String,
-    /// Settings of the links, including the addresses to listen on.
+    /// Link settings, including the listening addresses.
     pub links: LinkSettings,
-    /// Address under which other nodes reach this machine, if it listens on all addresses.
+    /// IP address to advertise when listening on the wildcard address.
     pub local_address: std::net::IpAddr,
-    /// Address that other nodes must use instead, as `host:port`, if the operator has set one.
+    /// Overrides the advertised address, as `host:port`.
     pub advertise: Option<String>,
-    /// Secret that all servers of the cluster have. With it, the right to write to the database is not enough to join.
+    /// Secret shared by all nodes. When set, write access to the database is not enough to join.
     pub secret: Option<String>,
 }
 
-/// Error when the cluster is started.
+/// Errors that prevent the cluster engine from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The server registry cannot be written.
-    #[error("this server could not be registered in the database: {0}")]
+    /// Writing to the server registry failed.
+    #[error("failed to register this node in the database: {0}")]
     Registry(#[from] StorageError),
-    /// The key of this process cannot be created.
+    /// Generating the process key failed.
     #[error(transparent)]
     Key(#[from] IdentityError),
-    /// The cluster's threads cannot be started.
-    #[error("the cluster's threads could not be started: {0}")]
+    /// Starting the cluster runtime failed.
+    #[error("failed to start cluster threads: {0}")]
     Threads(#[from] std::io::Error),
 }
 
-/// Status of a server in the cluster.
+/// A node's membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberStatus {
-    /// Clustering is switched off.
+    /// Clustering is disabled.
     Alone,
-    /// The server looks for a cluster, or waits to be admitted.
+    /// The node is looking for a cluster or waiting to be admitted.
     Joining,
-    /// The server is a member.
+    /// The node is a member with a valid lease.
     Member,
-    /// The server was cut off and does nothing until it is a member again.
+    /// The node has been cut off and is inactive until it regains its membership.
     Fenced,
-    /// The server is leaving.
+    /// The node is leaving gracefully.
     Leaving,
 }
 
 /// A member, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Node id.
+    /// The member's node ID.
     pub node: NodeId,
-    /// Time of joining.
+    /// Time of admission, by the leader's clock.
     pub joined_at: Timestamp,
-    /// `true` if it is a Raft voter.
+    /// Whether the member is a Raft voter rather than a learner.
     pub is_voter: bool,
 }
 
 /// Status of the cluster, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// Status of this node.
+    /// This node's membership state.
     pub member_status: MemberStatus,
-    /// Id of this node.
+    /// This node's current ID.
     pub node: NodeId,
-    /// Current group, as text.
+    /// The current group, formatted for display.
     pub group: Option<String>,
-    /// The leader ("senior member" in Openfire).
+    /// The Raft leader, if known. Openfire calls it the senior member.
     pub senior: Option<NodeId>,
     /// All members, including this node.
     pub members: Vec<MemberInfo>,
-    /// Reason why this server has not joined although clustering is on.
+    /// The reason this node has not joined even though clustering is enabled.
     pub problem: Option<String>,
-    /// Addresses on which this node listens for other nodes.
+    /// Socket addresses on which this node listens for peers.
     pub addresses: Vec<SocketAddr>,
-    /// Servers that tried to join in the last hour, but are not in the database of this one.
+    /// Nodes that tried to connect within the last hour but are not registered in this node's database.
     pub refused: Vec<RefusedServer>,
 }
 
-/// The cluster, seen from this server. Exists also while clustering is off.
+/// Handle to this node's cluster engine, which runs even while clustering is disabled.
 pub struct Cluster {
     inbox: mpsc::Sender<Input>,
     fence: Arc<Fence>,
@@ -115,16 +115,17 @@ pub struct Cluster {
     runtime: Mutex<Option<Runtime>>,
 }
 
-/// Threads of the cluster's runtime. Two, so that a busy Raft log does not delay heartbeats.
+/// Number of worker threads in the cluster runtime. With two, a busy Raft log does not delay heartbeats.
 const THREADS: usize = 2;
-/// Timeout for the threads to end.
+/// Maximum time to wait for the runtime to shut down.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Registers this server, and joins or leaves the cluster as the settings say. The cluster runs on its own threads.
+    /// Registers this node and starts the engine on a dedicated runtime. The engine joins and leaves the cluster
+    /// according to `settings`.
     ///
     /// # Errors
-    /// If the registry cannot be written, or the threads cannot be started.
+    /// Fails if the node cannot be registered or the runtime cannot be started.
     #[crate::boxed]
     pub async fn start(
         options: Options,
@@ -135,10 +136,11 @@ impl Cluster {
         Self::start_on(None, options, settings, registry, services).await
     }
 
-    /// Like [`start`](Self::start), but uses `runtime` if there is one. [`end`](Self::end) leaves that runtime running.
+    /// Like [`start`](Self::start), but runs on `runtime` if one is given. The caller remains responsible for shutting
+    /// that runtime down.
     ///
     /// # Errors
-    /// If the registry cannot be written, or the threads cannot be started.
+    /// Fails if the node cannot be registered or the runtime cannot be started.
     #[crate::boxed]
     pub async fn start_on(
         runtime: Option<Handle>,
@@ -167,6 +169,7 @@ impl Cluster {
         };
         let number = registry.register(&server).await?;
         let registered_for = registered_for(&registry, number).await?;
+
         let (runtime, own_runtime) = match runtime {
             Some(runtime) => (runtime, None),
             None => {
@@ -179,6 +182,7 @@ impl Cluster {
             fence.open();
         }
         services.caches.set_fence(&fence);
+
         let (inbox, inputs) = mpsc::channel(INBOX);
         let registered = watch::Sender::new(Registered {
             number,
@@ -190,6 +194,7 @@ impl Cluster {
             registered.subscribe(),
             number,
         ));
+
         let events = Arc::new(Events::start());
         let caches = services.caches.clone();
         let endpoint = Endpoint::new(&services);
@@ -221,7 +226,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the fence, which tells whether this node may act.
+    /// Returns the fence, which determines whether this node may act.
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence
@@ -233,21 +238,22 @@ impl Cluster {
         self.status.borrow().clone()
     }
 
-    /// Returns the status as a value that can be watched for changes.
+    /// Subscribes to status changes.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<ClusterStatus> {
         self.status.clone()
     }
 
-    /// Returns the membership, while this node is a member.
+    /// Returns the current membership, or `None` if this node is not a member.
     #[must_use]
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.caches.membership().filter(|membership| !membership.is_over())
     }
 
-    /// Calls a listener for every event from now on. First it gets events that describe the current state. Listeners
-    /// are called one after another, in the order of their subscription. Each event reaches all listeners before the
-    /// next one.
+    /// Registers an event listener, which first receives events describing the current state.
+    ///
+    /// Listeners are called sequentially in subscription order, and each event reaches all of them before the next is
+    /// dispatched.
     pub fn subscribe<F>(&self, name: &'static str, listener: impl Fn(Event) -> F + Send + Sync + 'static)
     where
         F: Future<Output = ListenerResult> + Send + 'static,
@@ -255,8 +261,8 @@ impl Cluster {
         self.events.subscribe(name, listener);
     }
 
-    /// Sends a request to nodes, also to this one if it is a target. Returns one result for each node. The timeout
-    /// defaults to the one in the settings.
+    /// Sends a request to `targets`, which may include this node, and returns one result per node. Uses the configured
+    /// timeout if `timeout` is `None`.
     pub async fn call<T: Request>(
         &self,
         targets: Targets,
@@ -271,34 +277,36 @@ impl Cluster {
         self.endpoint.call(membership, me, targets, request, timeout).await
     }
 
-    /// Leaves the cluster and the server registry, within `timeout`. The threads run until [`end`](Self::end).
+    /// Leaves the cluster and deregisters this node, waiting at most `timeout`. The runtime keeps running until it is
+    /// shut down separately.
     #[crate::boxed]
     pub async fn stop(&self, timeout: Duration) {
         let (done, is_done) = oneshot::channel();
         let stopping = async {
             if self.inbox.send(Input::Stop(done)).await.is_ok() {
-                // If the driver has ended, it has stopped already.
+                // An error means that the driver has already stopped.
                 let _ = is_done.await;
             }
         };
         if tokio::time::timeout(timeout, stopping).await.is_err() {
-            tracing::warn!(target: "cluster", "timeout while leaving the cluster");
+            tracing::warn!(target: "cluster", "timed out leaving the cluster");
         }
     }
 
-    /// Ends the threads. Close the storage before: its connections that were opened by these threads fail without them.
+    /// Shuts down the dedicated runtime. Close storage first, because database connections opened on this runtime fail
+    /// once it is gone.
     #[crate::boxed]
     pub async fn end(&self) {
         let runtime = self.runtime.lock().take();
         if let Some(runtime) = runtime {
-            // Waits for the runtime's threads, which needs a blocking thread. A thread that panicked has ended as well.
+            // Joining the worker threads blocks. A panic can be ignored, since it ends the thread as well.
             let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(THREADS_TIMEOUT)).await;
         }
     }
 }
 
 impl Drop for Cluster {
-    /// A runtime must not be dropped inside another runtime.
+    /// Shuts down in the background, because dropping a runtime from within another one panics.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.lock().take() {
             runtime.shutdown_background();
@@ -314,6 +322,7 @@ fn dedicated_runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
+/// Returns how long the server behind this node ID has been registered.
 async fn registered_for(registry: &storage::Cluster, number: u64) -> Result<Duration, StorageError> {
     let servers = registry.servers().await?;
     let mine = servers.iter().find(|server| server.id == number);

@@ -1,4 +1,4 @@
-//! The driver: the task that takes all decisions for this node.
+//! The driver task, which makes all membership decisions for this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +23,11 @@ use crate::lease::{Lease, Message, Micros, NEVER, SECOND, ServerId, Settings as 
 use crate::link::{LinkEvent, Port, ProcessKey, Purpose, ServerKeys};
 use crate::{NodeId, Settings, clock};
 
-/// Interval between ticks of the lease.
+/// Interval between lease ticks.
 const TICK_INTERVAL: Duration = Duration::from_millis(50);
-/// Interval between ticks of a standalone server. It has no lease, but its cache entries must expire in time.
+/// Tick interval for a standalone node, which holds no lease but must still expire cache entries on time.
 const STANDALONE_TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// Longest time that a server may continue as a standalone server while it joins, after clustering was switched on.
+/// Maximum time a standalone node keeps serving while it joins, once clustering has been enabled.
 const STANDALONE_MAX: Micros = 10 * SECOND;
 
 pub(super) struct Driver {
@@ -39,39 +39,43 @@ pub(super) struct Driver {
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) settings: Settings,
     pub(super) changed_settings: watch::Receiver<Settings>,
+    /// The registry row that the heartbeat task should maintain.
     pub(super) registered: watch::Sender<Registered>,
     heartbeat: JoinHandle<()>,
     pub(super) status: watch::Sender<ClusterStatus>,
     pub(super) server: ServerId,
     pub(super) lease: Lease,
     pub(super) registry_view: RegistryView,
-    /// Cluster row as last read.
+    /// The most recently read cluster row.
     pub(super) row: Option<ClusterRow>,
-    /// Node id of the current or the next incarnation.
+    /// ID of the current or next incarnation, or `None` until a new one has been allocated.
     pub(super) number: Option<NodeId>,
     pub(super) keys: Option<SharedKeys>,
     pub(super) process_key: Arc<ProcessKey>,
     pub(super) server_keys: Arc<ServerKeys>,
     pub(super) incarnation: Option<Incarnation>,
     pub(super) port: Option<Port>,
-    /// Undelivered messages of earlier incarnations: at most what their links' windows hold.
+    /// Messages that earlier incarnations failed to deliver. Bounded by their links' send windows.
     pub(super) undelivered: Vec<(NodeId, Vec<Bytes>)>,
     pub(super) attempts: Attempts,
+    /// The reason this node has not joined, for status reports.
     pub(super) problem: Option<String>,
-    /// Time until which this node may act before it has joined, because it was standalone before.
+    /// Deadline until which a previously standalone node may act without having joined.
     pub(super) standalone_until: Micros,
-    /// Leader that is proven dead and not replaced yet, and the time when this was found.
+    /// A leader that is proven dead but not yet replaced, and when its death was detected.
     pub(super) dead_leader: Option<(NodeId, Micros)>,
     pub(super) last_election_at: Micros,
     pub(super) last_expiry_at: Micros,
     pub(super) was_active: bool,
     pub(super) left_out: LeftOut,
-    /// `true` if the rest of the server treats this node as a member, even if only of a group that it was cut off from.
+    /// Whether the rest of the server treats this node as a member. Stays `true` while the node is cut off from its
+    /// group.
     pub(super) is_entered: bool,
+    /// Set once a stop has been requested, and signaled when it is complete.
     pub(super) stop: Option<oneshot::Sender<()>>,
 }
 
-/// Parts that a driver is built from.
+/// Dependencies for constructing a driver.
 pub(super) struct Parts {
     pub(super) options: Options,
     pub(super) settings: watch::Receiver<Settings>,
@@ -83,12 +87,12 @@ pub(super) struct Parts {
     pub(super) fence: Arc<Fence>,
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) registered: watch::Sender<Registered>,
-    /// The task that keeps the server registered. It ends after `registered` is dropped.
+    /// The task that keeps this node registered. It exits once `registered` is dropped.
     pub(super) heartbeat: JoinHandle<()>,
 }
 
 impl Driver {
-    /// Creates the driver for a node id. Its server was registered `registered_for` ago.
+    /// Creates the driver. `registered_for` is the time since this server was first registered.
     pub(super) fn new(
         parts: Parts,
         number: NodeId,
@@ -195,12 +199,11 @@ impl Driver {
         }
     }
 
-    /// Returns `true` if this server is standalone and has nothing to do for the cluster.
+    /// Returns `true` if this node is standalone and has no cluster work pending.
     fn is_idle_standalone(&self) -> bool {
         !self.should_be_member() && self.incarnation.is_none() && self.number.is_some()
     }
 
-    /// Returns `true` if this server should be a member.
     pub(super) fn should_be_member(&self) -> bool {
         self.settings.is_enabled && self.stop.is_none()
     }
@@ -254,7 +257,7 @@ impl Driver {
                 self.stop = Some(done);
                 self.leave();
             }
-            // From an earlier incarnation.
+            // Stale input from an earlier incarnation.
             Input::LeaseMessage(..)
             | Input::RaftRequest(..)
             | Input::Link(..)
@@ -285,7 +288,7 @@ impl Driver {
                 }
             }
             LinkEvent::Down { purpose, node, .. } => {
-                // The node may have died; then its address refuses connections.
+                // Check whether the node has died, in which case its port refuses connections.
                 if *purpose == Purpose::Control
                     && let Some(server) = self.registry_view.server(*node)
                 {
@@ -293,9 +296,9 @@ impl Driver {
                 }
             }
             LinkEvent::TurnedAway { node } => {
-                // A node that considers this one dead cannot tell it over a link. While leaving, this node knows it
-                // already.
-                if let Some(group) = self.lease.group().filter(|_| !self.attempts.is_leaving) {
+                // A peer that considers us dead has no link on which to send `Gone`, so synthesize the message. A
+                // rejection is expected while we are leaving.
+                if !self.attempts.is_leaving && let Some(group) = self.lease.group() {
                     self.left_out.is_declared_dead = true;
                     self.lease.on_message(*node, Message::Gone { group }, now);
                 }
@@ -308,13 +311,13 @@ impl Driver {
         let before = std::mem::replace(&mut self.settings, new);
         match (before.is_enabled, self.settings.is_enabled) {
             (false, true) => {
-                tracing::info!(target: "cluster", "clustering is switched on");
+                tracing::info!(target: "cluster", "clustering enabled");
                 self.attempts.failures = 0;
                 self.attempts.next_begin = NEVER;
                 self.standalone_until = clock::now() + STANDALONE_MAX;
             }
             (true, false) => {
-                tracing::info!(target: "cluster", "clustering is switched off");
+                tracing::info!(target: "cluster", "clustering disabled");
                 self.problem = None;
                 self.leave();
             }
@@ -322,6 +325,7 @@ impl Driver {
         }
     }
 
+    /// Executes pending lease effects, then brings the membership, fence and status up to date.
     fn apply_results(&mut self) {
         self.do_effects();
         if self.lease.has_left() {
@@ -347,14 +351,14 @@ impl Driver {
             return;
         };
         incarnation.is_published = true;
-        if let Some(consensus) = incarnation.consensus.as_ref().filter(|_| !self.attempts.is_leaving) {
-            // The state is locked, so a change of members happens either before or after this.
+        if !self.attempts.is_leaving && let Some(consensus) = &incarnation.consensus {
+            // Hold the state lock so that this cannot race with a membership change.
             let machine = consensus.machine();
             self.events.entered(incarnation.me, machine.members().keys().copied());
         }
     }
 
-    /// Hands over the undelivered messages when no other incarnation follows.
+    /// Returns undelivered messages to the handler when there is no next incarnation to resend them.
     fn hand_over_undelivered(&mut self) {
         for (node, messages) in std::mem::take(&mut self.undelivered) {
             self.services.handler.on_undelivered(node, messages);
@@ -362,14 +366,14 @@ impl Driver {
     }
 
     async fn finish(self) {
-        // Refused connections tell the other nodes that this one is gone, even if the database is unreachable.
+        // Refused connections prove to peers that this node is gone, even if the database is unreachable.
         drop(self.port);
         let number = self.registered.borrow().number;
-        // Ends the heartbeat task. While it runs, it could register this server again.
+        // Stop the heartbeat task first, or it could register this node again.
         drop(self.registered);
         let _ = self.heartbeat.await;
         if let Err(error) = self.registry.leave(number).await {
-            tracing::warn!(target: "cluster", %error, "could not remove this server from the registry");
+            tracing::warn!(target: "cluster", %error, "failed to remove this node from the registry");
         }
         if let Some(done) = self.stop {
             // The caller may have stopped waiting.
@@ -381,7 +385,7 @@ impl Driver {
 async fn changed(changes: &mut Changes) -> Option<()> {
     match changes.changed().await {
         Some(_) => Some(()),
-        // The storage is closed, so nothing changes any more.
+        // Storage has been closed, so there will be no further changes.
         None => std::future::pending().await,
     }
 }

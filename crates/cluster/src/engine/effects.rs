@@ -1,4 +1,4 @@
-//! Carrying out the effects of the lease.
+//! Executes the effects requested by the lease state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,8 +17,8 @@ use crate::link::{HandshakeError, Links, Purpose, Refusal};
 use crate::state::Command;
 use crate::{Group, NodeId, clock, message_kind};
 
-/// Timeout for getting a node id before a takeover. Together with the takeover itself shorter than the time after which
-/// the lease ignores the result.
+/// Timeout for allocating a node ID before a takeover. Allocation and takeover together must finish before the lease
+/// starts ignoring the result.
 const NODE_ID_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Driver {
@@ -26,7 +26,7 @@ impl Driver {
         for effect in self.lease.take_effects() {
             match effect {
                 Effect::ReadRow => self.read(),
-                // Outside the cluster only the row is watched.
+                // A node outside the cluster only watches the row.
                 _ if self.incarnation.is_none() || !self.should_be_member() && !self.attempts.is_leaving => {}
                 Effect::Send(_, Message::Join { .. }) if self.check_unreachable_member() => {}
                 Effect::Send(to, message) => self.send(to, &message),
@@ -34,7 +34,7 @@ impl Driver {
                 Effect::ListMember(group, node, server) => self.list(group, node, server),
                 Effect::AddMember(node, server) => self.admit(node, server),
                 Effect::DeclareDead(node) => {
-                    tracing::debug!(target: "cluster", %node, "declared dead");
+                    tracing::debug!(target: "cluster", %node, "node declared dead");
                     self.command(Command::Down(node));
                 }
                 Effect::TakeOver {
@@ -49,7 +49,7 @@ impl Driver {
         }
     }
 
-    /// Reads the cluster row and the server registry.
+    /// Starts reading the cluster row and the server registry, unless a read is already in progress.
     pub(super) fn read(&mut self) {
         if std::mem::replace(&mut self.attempts.is_reading, true) {
             return;
@@ -60,19 +60,19 @@ impl Driver {
             let input = match read.await {
                 Ok((row, servers)) => Input::Read(began, row, servers),
                 Err(error) => {
-                    tracing::debug!(target: "cluster", %error, "could not read the cluster row");
+                    tracing::debug!(target: "cluster", %error, "failed to read cluster row");
                     Input::ReadFailed
                 }
             };
-            // If the driver has ended, nobody needs the result.
+            // The driver may have stopped.
             let _ = inbox.send(input).await;
         });
     }
 
-    /// Looks for a member that this node cannot reach, and reports it as the problem. Returns whether there is one.
+    /// Returns whether any member is unreachable, and updates the reported problem accordingly.
     ///
-    /// Members must all reach each other. If this node joined now, it would be removed again. So it waits until it
-    /// reaches the member, or until that one has left.
+    /// Members must be fully connected, so a node that joined now would only be removed again. It waits instead until
+    /// that member becomes reachable or leaves.
     fn check_unreachable_member(&mut self) -> bool {
         let Some(incarnation) = &self.incarnation else {
             return false;
@@ -83,7 +83,7 @@ impl Driver {
         });
         let unreachable = unreachable
             .next()
-            .map(|(_, name)| format!("member {name} cannot be reached"));
+            .map(|(_, name)| format!("member {name} is unreachable"));
         if let Some(problem) = &unreachable
             && self.problem.is_none()
         {
@@ -102,21 +102,20 @@ impl Driver {
             return;
         };
         let body = postcard::to_allocvec(message)
-            .expect("plain data can be serialised")
+            .expect("serializing plain data cannot fail")
             .into();
-        // Lost messages are sent again.
+        // The lease retransmits lost messages.
         let _ = incarnation.links.notify_any_group(node, message_kind::LEASE, body);
     }
 
-    /// Sends the keys of the registered servers to other nodes. A node that cannot read the database needs them to
-    /// accept links of new servers. Otherwise a new server would be removed again, because it does not reach all
-    /// members.
+    /// Sends the registered servers' keys to peers. A peer without database access needs them to accept links from new
+    /// nodes, which would otherwise be removed for not reaching every member.
     pub(super) fn send_keys(&self, to: impl IntoIterator<Item = NodeId>) {
         let Some(incarnation) = &self.incarnation else { return };
-        let keys = postcard::to_allocvec(&self.server_keys.all()).expect("plain data can be serialised");
+        let keys = postcard::to_allocvec(&self.server_keys.all()).expect("serializing plain data cannot fail");
         let keys = Bytes::from(keys);
         for node in to {
-            // A node without a link gets them when there is one.
+            // A disconnected peer receives the keys when its link comes up.
             let _ = incarnation
                 .links
                 .notify_any_group(node, message_kind::KEYS, keys.clone());
@@ -144,7 +143,7 @@ impl Driver {
             };
             match renewed {
                 Ok(is_ours) => _ = inbox.send(Input::Renewed(me, group, is_ours, sent)).await,
-                Err(error) => tracing::debug!(target: "cluster", %error, "could not renew the group lease"),
+                Err(error) => tracing::debug!(target: "cluster", %error, "failed to renew group lease"),
             }
         });
     }
@@ -157,7 +156,7 @@ impl Driver {
         tokio::spawn(async move {
             match registry.list(group_id(group), listed_as((node, server))).await {
                 Ok(is_listed) => _ = inbox.send(Input::Listed(me, group, node, server, is_listed)).await,
-                Err(error) => tracing::debug!(target: "cluster", %error, %node, "could not list the new member"),
+                Err(error) => tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row"),
             }
         });
     }
@@ -176,7 +175,7 @@ impl Driver {
                 let number = timeout(NODE_ID_TIMEOUT, registry.take_number());
                 let number = number
                     .await
-                    .map_err(|_| "timeout while getting a node id".to_owned())?
+                    .map_err(|_| "timed out allocating a node ID".to_owned())?
                     .map_err(|error| error.to_string())?;
                 let takeover = Takeover {
                     me: listed_as((NodeId(number), server)),
@@ -201,12 +200,12 @@ impl Driver {
                     Input::TakeoverFailed
                 }
             };
-            // If the driver has ended, the new group stays empty and its lease expires.
+            // If the driver has stopped, the new group stays empty and its lease expires.
             let _ = inbox.send(input).await;
         });
     }
 
-    /// Probes a server, as the lease requests all the time. Skipped while the link shows that the node is alive.
+    /// Probes a server unless recent link traffic shows it to be alive. The lease requests probes continually.
     fn probe_unless_alive(&mut self, server: ServerId) {
         let is_alive = self
             .incarnation
@@ -224,10 +223,13 @@ impl Driver {
         }
     }
 
-    /// Tries to connect to a server, to see whether its process is gone.
+    /// Tries to connect to a server to find out whether its process has exited.
     pub(super) fn probe(&mut self, server: ServerId) {
         let addresses = self.registry_view.addresses(server);
-        let Some(incarnation) = self.incarnation.as_ref().filter(|_| !addresses.is_empty()) else {
+        if addresses.is_empty() {
+        return;
+        }
+        let Some(incarnation) = &self.incarnation else {
             return;
         };
         if !self.attempts.proofs.insert(server) {
@@ -236,13 +238,14 @@ impl Driver {
         let (links, inbox, began) = (Arc::clone(&incarnation.links), self.inbox.clone(), clock::now());
         tokio::spawn(async move {
             let answer = probe_addresses(&links, &addresses).await;
-            // If the driver has ended, nobody needs the result.
+            // The driver may have stopped.
             let _ = inbox.send(Input::Probed(server, answer, began)).await;
         });
     }
 }
 
-/// No process runs there only if all addresses refuse.
+/// Probes each address in turn, returning `None` if the outcome is inconclusive. The process counts as gone only if
+/// every address refuses the connection.
 async fn probe_addresses(links: &Links, addresses: &[SocketAddr]) -> Option<ProbeResult> {
     let mut all_refuse = true;
     for address in addresses {

@@ -1,4 +1,5 @@
-//! The fence: whether this node may act. Every client stream checks it before it reads and before it writes.
+//! The fence, which stops this node from acting once its lease expires. Every client stream checks it before each read
+//! and write.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -9,13 +10,14 @@ use tokio::time::sleep;
 use crate::clock;
 use crate::lease::{Micros, NEVER};
 
-/// Value for a standalone server.
+/// Deadline for a standalone node, whose fence never closes.
 const ALWAYS: Micros = Micros::MAX;
 
-/// Open until a time of the process's own clock. One fence for all incarnations of a process.
+/// A gate that stays open until a deadline on the local monotonic clock. Shared by all incarnations of a process.
 #[derive(Debug)]
 pub struct Fence {
     until: AtomicI64,
+    /// Wakes waiting tasks when the deadline changes.
     moved: watch::Sender<Micros>,
 }
 
@@ -27,30 +29,29 @@ impl Fence {
         }
     }
 
-    /// Returns `true` if this node may act now. Reads the clock every time, so a process that was paused finds the
-    /// fence closed at once.
+    /// Returns `true` if this node may act now. Each call reads the clock, so a process that resumes after a long pause
+    /// immediately finds the fence closed.
     #[must_use]
     pub fn is_open(&self) -> bool {
         let until = self.until.load(Ordering::Acquire);
         until == ALWAYS || clock::now() < until
     }
 
-    /// Waits until this node is active.
+    /// Waits until the fence is open.
     #[crate::boxed]
     pub async fn opened(&self) {
         let mut moved = self.moved.subscribe();
         while !self.is_open() {
-            // The sender exists as long as `self`.
+            // Cannot fail: the sender lives as long as `self`.
             let _ = moved.changed().await;
         }
     }
 
-    /// Waits until the time has passed until which this node may act, as known now; on a standalone server, until there
-    /// is such a time.
+    /// Sleeps until the current deadline. On a standalone node, waits until a deadline is set.
     pub(crate) async fn lease_passed(&self) {
         let mut moved = self.moved.subscribe();
         match self.until.load(Ordering::Acquire) {
-            // The sender exists as long as `self`.
+            // Cannot fail: the sender lives as long as `self`.
             ALWAYS => _ = moved.changed().await,
             until => {
                 let left = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The finder: finds out which nodes run at the addresses from discovery.
+//! Probes discovered socket addresses to learn which node is listening at each.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -14,15 +14,15 @@ use crate::NodeId;
 use crate::discovery::Candidates;
 use crate::link::{HandshakeError, Hello, Links, Purpose, Refusal};
 
-/// Delay before addresses without a node are tried again.
+/// Delay before probing unconnected addresses again.
 const RETRY_DELAY: Duration = Duration::from_millis(700);
-/// Limit for addresses that are tried at the same time.
+/// Maximum number of concurrent probes.
 const MAX_PARALLEL: usize = 16;
 
-/// Nodes and their addresses.
+/// The socket addresses at which each node was found.
 pub(super) type Located = HashMap<NodeId, Vec<SocketAddr>>;
 
-/// Starts the finder. It runs until the handle is dropped.
+/// Spawns the probing task, which runs until the handle is dropped.
 pub(super) fn find(
     links: Arc<Links>,
     mut candidates: watch::Receiver<Candidates>,
@@ -50,12 +50,13 @@ pub(super) fn find(
                 .buffer_unordered(MAX_PARALLEL)
                 .collect()
                 .await;
+
             let already_logged = std::mem::take(&mut incompatible);
             for (address, result) in found {
                 if let Err(error @ HandshakeError::Refused(Refusal::Protocol)) = &result {
                     incompatible.insert(address);
                     if !already_logged.contains(&address) {
-                        tracing::error!(target: "cluster", %address, %error, "a node runs an incompatible release");
+                        tracing::error!(target: "cluster", %address, %error, "peer runs an incompatible release");
                     }
                 }
                 match node_at(address, result) {
@@ -63,6 +64,7 @@ pub(super) fn find(
                     None => known.remove(&address),
                 };
             }
+
             let mut located = Located::new();
             for (address, node) in &known {
                 located.entry(*node).or_default().push(*address);
@@ -74,6 +76,7 @@ pub(super) fn find(
                     return;
                 }
             }
+
             tokio::select! {
                 () = tokio::time::sleep(RETRY_DELAY) => {}
                 Ok(()) = candidates.changed() => {}

@@ -1,21 +1,20 @@
-//! Heartbeat: keeps this server's row in the server registry up to date.
+//! Heartbeat task that keeps this node's row in the server registry up to date.
 
 use std::time::Duration;
 
 use storage::{NewServer, ServerState};
 use tokio::sync::watch;
 
-/// Interval between heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Wanted content of the row.
+/// Desired contents of the registry row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Registered {
     pub(super) number: u64,
     pub(super) state: ServerState,
 }
 
-/// Keeps the row up to date until the sender is dropped.
+/// Sends heartbeats until the sender is dropped, re-registering if the node ID changes or the row disappears.
 pub(super) async fn keep_registered(
     registry: storage::Cluster,
     server: NewServer,
@@ -42,7 +41,7 @@ pub(super) async fn keep_registered(
         };
         match kept {
             Ok(()) => number = now.number,
-            Err(error) => tracing::debug!(target: "cluster", %error, "could not update the server registry"),
+            Err(error) => tracing::debug!(target: "cluster", %error, "failed to update server registry"),
         }
         tokio::select! {
             changed = wanted.changed() => {

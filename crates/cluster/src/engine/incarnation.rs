@@ -1,4 +1,5 @@
-//! Incarnations: each has a node id, its links and its part in a Raft group.
+//! Starting and ending incarnations. An incarnation is one life of this process in the cluster, with its own node ID,
+//! links and Raft instance.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,13 +22,14 @@ use crate::raft::{Consensus, Watcher};
 use crate::state::{Change, Command, Member};
 use crate::{Group, NodeId, clock};
 
-/// One incarnation of this process in the cluster.
+/// State that lives as long as one node ID.
 pub(super) struct Incarnation {
     pub(super) me: NodeId,
     pub(super) links: Arc<Links>,
     pub(super) advertised: Vec<String>,
     pub(super) consensus: Option<Arc<Consensus>>,
     pub(super) membership: Option<Arc<Membership>>,
+    /// Whether this node has finished publishing its entries after joining.
     pub(super) is_published: bool,
     proposer: Option<Arc<Proposer>>,
     active_membership: Arc<ActiveMembership>,
@@ -38,7 +40,7 @@ pub(super) struct Incarnation {
 }
 
 impl Driver {
-    /// Starts an incarnation if everything that it needs is ready. Otherwise requests what is missing.
+    /// Starts an incarnation once the keys and a node ID are available, loading the keys if necessary.
     pub(super) fn begin_if_possible(&mut self, now: Micros) {
         if now < self.attempts.next_begin || self.attempts.is_leaving {
             return;
@@ -57,15 +59,14 @@ impl Driver {
         }
     }
 
-    /// Handles a failed start: it is tried again. After the allowed number of retries the failure is logged as an
-    /// error.
+    /// Records a failed start and schedules a retry. Failures beyond the configured retry count are logged as errors.
     fn failed(&mut self, problem: String, now: Micros) {
         self.attempts.failures = self.attempts.failures.saturating_add(1);
         self.attempts.next_begin = now + Micros::from(self.settings.start_retry_secs.max(1)) * SECOND;
         if self.attempts.failures > self.settings.start_retry_count {
-            tracing::error!(target: "cluster", problem, "could not join the cluster; retrying");
+            tracing::error!(target: "cluster", problem, "failed to join the cluster; retrying");
         } else {
-            tracing::warn!(target: "cluster", problem, "could not join the cluster yet; retrying");
+            tracing::warn!(target: "cluster", problem, "unable to join the cluster yet; retrying");
         }
         self.problem = Some(problem);
     }
@@ -77,7 +78,7 @@ impl Driver {
         let (registry, secret, inbox) = (self.registry.clone(), self.options.secret.clone(), self.inbox.clone());
         tokio::spawn(async move {
             let keys = load_keys(registry, secret).await.map_err(|error| error.to_string());
-            // If the driver has ended, nobody needs the keys.
+            // The driver may have stopped.
             let _ = inbox.send(Input::Keys(keys)).await;
         });
     }
@@ -98,9 +99,9 @@ impl Driver {
         tokio::spawn(async move {
             let number = registry.take_number().await;
             if let Err(error) = &number {
-                tracing::debug!(target: "cluster", %error, "could not get a new node id");
+                tracing::debug!(target: "cluster", %error, "failed to allocate a node ID");
             }
-            // If the driver has ended, nobody needs the node id.
+            // The driver may have stopped.
             let _ = inbox.send(Input::NewNodeId(number.ok().map(NodeId))).await;
         });
     }
@@ -117,14 +118,15 @@ impl Driver {
         }
     }
 
-    /// Opens the links of an incarnation, on the port that the process keeps open.
+    /// Starts links and discovery for a new incarnation, reusing the cluster port if it is already open.
     pub(super) fn begin(&mut self, me: NodeId) -> Result<Incarnation, String> {
-        let keys = self.keys.clone().ok_or("the cluster's keys are not loaded yet")?;
+        let keys = self.keys.clone().ok_or("cluster keys are not loaded yet")?;
         let authority = keys.authority.map(|authority| Authority::from_bytes(&authority, None));
         let authority = authority.transpose().map_err(|error| error.to_string())?;
         let (process_key, server_keys) = (Arc::clone(&self.process_key), Arc::clone(&self.server_keys));
         let identity = Identity::registered(me, process_key, server_keys, authority);
         let identity = identity.map_err(|error| error.to_string())?;
+
         let settings = LinkSettings {
             trust_refused: self.settings.trust_refused,
             name: self.options.name.clone(),
@@ -135,7 +137,7 @@ impl Driver {
             let opened = Port::open(&settings).map_err(|error| {
                 let ports = &settings.ports;
                 format!(
-                    "no cluster port from {} to {} could be opened: {error}",
+                    "failed to open a cluster port in the range {} to {}: {error}",
                     ports.start(),
                     ports.end()
                 )
@@ -143,6 +145,7 @@ impl Driver {
             self.port = Some(opened?);
         }
         let port = self.port.as_ref().ok_or("the cluster port is not open")?;
+
         let slot = Arc::new(ArcSwapOption::empty());
         let link_handler = Arc::new(LinkHandler {
             me,
@@ -154,7 +157,8 @@ impl Driver {
         let random = Arc::new(|| u64::from_be_bytes(base::random::bytes()));
         let runtime = tokio::runtime::Handle::current();
         let links = Links::open(port, identity, settings, link_handler, &runtime, random);
-        let links = Arc::new(links.map_err(|error| format!("the cluster port could not be used: {error}"))?);
+        let links = Arc::new(links.map_err(|error| format!("failed to listen on the cluster port: {error}"))?);
+
         let discovery = Discovery::start(
             &self.settings.discovery,
             LocalNode {
@@ -182,7 +186,7 @@ impl Driver {
         })
     }
 
-    /// Addresses under which other nodes reach this server.
+    /// Returns the addresses at which peers can reach this node.
     fn advertised(&self, addresses: &[SocketAddr]) -> Vec<String> {
         if let Some(advertised) = &self.options.advertise {
             return vec![advertised.clone()];
@@ -197,7 +201,7 @@ impl Driver {
         addresses.iter().map(|address| reachable(address).to_string()).collect()
     }
 
-    /// Handles a Raft request: from the group that this node asked to join, or from another one.
+    /// Handles a Raft request from a group that this node is not part of, joining that group if the node has none yet.
     pub(super) async fn on_raft_request(&mut self, group: Group, now: Micros) {
         let has_log = self
             .incarnation
@@ -214,7 +218,7 @@ impl Driver {
         }
     }
 
-    /// Handles a successful takeover: the new incarnation founds a new group.
+    /// Handles a successful takeover by bootstrapping the new group in a new incarnation.
     pub(super) async fn on_takeover(&mut self, number: NodeId, group: Group, sent: Micros, now: Micros) {
         let next = if self.should_be_member() {
             self.lease.after_takeover(number, group, sent, now)
@@ -224,7 +228,7 @@ impl Driver {
         let Some(next) = next else {
             return self.release_group(number, group);
         };
-        tracing::info!(target: "cluster", server = self.options.name, node = %number, %group, "this node founds a new group");
+        tracing::info!(target: "cluster", server = self.options.name, node = %number, %group, "bootstrapping a new group");
         self.end_incarnation();
         self.lease = next;
         self.number = Some(number);
@@ -243,7 +247,7 @@ impl Driver {
                 self.admit(number, self.server);
             }
             Err(problem) => {
-                // The lease of the new group expires.
+                // Let the new group's lease expire.
                 self.end_incarnation();
                 self.number = None;
                 self.failed(problem, now);
@@ -251,12 +255,12 @@ impl Driver {
         }
     }
 
-    /// Releases an unused group, so that no node has to wait until its lease ends.
+    /// Releases an unused group, so that other nodes need not wait for its lease to expire.
     fn release_group(&self, number: NodeId, group: Group) {
         let registry = self.registry.clone();
         tokio::spawn(async move {
             if let Err(error) = registry.release(group_id(group), number.0).await {
-                tracing::debug!(target: "cluster", %error, "could not release the unused group; its lease will expire");
+                tracing::debug!(target: "cluster", %error, "failed to release unused group; its lease will expire");
             }
         });
     }
@@ -271,7 +275,7 @@ impl Driver {
         incarnation.consensus = Some(consensus);
     }
 
-    /// Admits a node as a member. On the leader.
+    /// Proposes adding a member. Called on the leader.
     pub(super) fn admit(&self, node: NodeId, server: crate::lease::ServerId) {
         self.command(Command::Up(Member {
             node,
@@ -291,11 +295,12 @@ impl Driver {
         };
         tokio::spawn(async move {
             if let Err(error) = proposer.propose(command).await {
-                tracing::debug!(target: "cluster", %error, "a command was not decided");
+                tracing::debug!(target: "cluster", %error, "proposal was not confirmed");
             }
         });
     }
 
+    /// Builds the callback that passes state changes to the handler and drops links to dead members.
     fn watcher(&self, incarnation: &Incarnation) -> Watcher {
         let (active_membership, handler) = (
             Arc::clone(&incarnation.active_membership),
@@ -327,7 +332,7 @@ impl Driver {
         })
     }
 
-    /// Starts the membership when this node is a member and may act.
+    /// Starts the membership once this node has been admitted and holds a valid lease.
     pub(super) fn start_membership_if_ready(&mut self, now: Micros) {
         let is_active = self.lease.is_active(now);
         let Some(incarnation) = &mut self.incarnation else {
@@ -345,17 +350,19 @@ impl Driver {
         if !machine.members().contains_key(&incarnation.me) {
             return;
         }
+
         let membership = Arc::new(Membership::new(
             Arc::clone(&incarnation.links),
             Arc::clone(consensus),
             Arc::clone(proposer),
             Arc::clone(&self.fence),
         ));
-        // The state is locked, so no change gets lost between `entered` and the first `changed`.
+        // Hold the state lock so that no change is missed between `on_joined` and the first `on_state_changed`.
         self.services.caches.enter(&membership);
         self.services.handler.on_joined(&membership, &machine);
         incarnation.active_membership.set(&membership);
         drop(machine);
+
         self.is_entered = true;
         incarnation.membership = Some(Arc::clone(&membership));
         let (services, inbox, me) = (self.services.clone(), self.inbox.clone(), incarnation.me);
@@ -363,12 +370,13 @@ impl Driver {
         tokio::spawn(async move {
             services.caches.publish(&membership).await;
             services.handler.publish(membership, undelivered).await;
-            // If the driver has ended, nobody needs the message.
+            // The driver may have stopped.
             let _ = inbox.send(Input::Published(me)).await;
         });
     }
 
-    /// Ends the current incarnation. The port stays open, because an open port proves that this process is alive.
+    /// Ends the current incarnation. The port stays open, since peers would take a closed port as proof that this
+    /// process has died.
     pub(super) fn end_incarnation(&mut self) {
         let Some(incarnation) = self.incarnation.take() else {
             return;
@@ -389,7 +397,7 @@ impl Driver {
         if let Some(consensus) = incarnation.consensus {
             tokio::spawn(async move { consensus.end().await });
         }
-        tracing::debug!(target: "cluster", node = %incarnation.me, at = clock::now(), "node id ended");
+        tracing::debug!(target: "cluster", node = %incarnation.me, at = clock::now(), "incarnation ended");
     }
 }
 

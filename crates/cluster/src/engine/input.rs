@@ -1,4 +1,4 @@
-//! Inputs of the driver, and its pending work.
+//! The driver's inputs and in-progress operations.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +11,29 @@ use crate::lease::{Message, Micros, ProbeResult, ServerId};
 use crate::link::LinkEvent;
 use crate::{Group, NodeId};
 
-/// Size of the driver's inbox. Inputs that do not fit are dropped; their senders repeat them.
+/// Capacity of the driver's inbox. Link inputs that do not fit are dropped and later retransmitted by their senders.
 pub(super) const INBOX: usize = 4_096;
 
-/// Reports to the driver. Those of an incarnation carry its node id, so that reports for an earlier one can be dropped.
+/// A message to the driver. Inputs tied to an incarnation start with its node ID, so that stale ones can be dropped.
+/// Any `Micros` value is the time at which the operation began.
 pub(super) enum Input {
+    /// A lease message from the peer given by the second ID.
     LeaseMessage(NodeId, NodeId, Message),
+    /// A Raft request arrived from a group that this node is not part of.
     RaftRequest(NodeId, Group),
     Link(NodeId, LinkEvent),
     Located(NodeId, Located),
+    /// The cluster row and the server registry have been read.
     Read(Micros, ClusterRow, Vec<Server>),
     ReadFailed,
+    /// A renewal finished. The flag indicates whether the row still belongs to the group.
     Renewed(NodeId, Group, bool, Micros),
+    /// An attempt to list a new member in the row finished. The flag indicates success.
     Listed(NodeId, Group, NodeId, ServerId, bool),
+    /// A takeover succeeded, yielding a new node ID and group.
     TookOver(NodeId, Group, Micros),
     TakeoverFailed,
+    /// A probe finished, with `None` if it was inconclusive.
     Probed(ServerId, Option<ProbeResult>, Micros),
     Keys(Result<SharedKeys, String>),
     NewNodeId(Option<NodeId>),
@@ -34,7 +42,7 @@ pub(super) enum Input {
     Stop(oneshot::Sender<()>),
 }
 
-/// Work in progress, which must not be started twice.
+/// Tracks in-progress operations so that none is started twice.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     pub(super) is_reading: bool,
@@ -43,9 +51,10 @@ pub(super) struct Attempts {
     pub(super) is_loading_keys: bool,
     pub(super) is_leaving: bool,
     pub(super) proofs: BTreeSet<ServerId>,
-    /// Number of failed starts of an incarnation, and the time of the next try.
+    /// Number of consecutive failures to start an incarnation.
     pub(super) failures: u32,
+    /// Earliest time for the next attempt to start an incarnation.
     pub(super) next_begin: Micros,
-    /// Earliest time to request a node id again.
+    /// Earliest time for the next attempt to allocate a node ID.
     pub(super) next_number: Micros,
 }

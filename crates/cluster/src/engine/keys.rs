@@ -1,30 +1,29 @@
-//! Keys that all servers of the cluster share, from the database.
+//! Loads the cluster-wide keys from the database.
 
 use storage::StorageError;
 
 use crate::discovery::BeaconKey;
 use crate::link::{Authority, IdentityError};
 
-/// Error when the keys are loaded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeysError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("decrypting the cluster's keys was interrupted")]
+    #[error("cluster key decryption was interrupted")]
     Stopped,
 }
 
-/// Keys that all servers of the cluster share.
+/// Keys shared by all nodes.
 #[derive(Clone)]
 pub(super) struct SharedKeys {
-    /// The certificate authority, decrypted, in its stored form; `None` if the servers have no common secret.
+    /// The serialized, decrypted cluster CA, or `None` if no cluster secret is configured.
     pub(super) authority: Option<Vec<u8>>,
     pub(super) beacon_key: BeaconKey,
 }
 
-/// Loads the keys, and creates them if the database has none. The database contains no private key in plain text.
+/// Loads the keys, generating them on first use. Private keys are never stored in plaintext.
 pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>) -> Result<SharedKeys, KeysError> {
     let stored = registry.ca().await?;
     let Some(secret) = secret else {
@@ -54,7 +53,7 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
     })
 }
 
-/// Runs the key derivation on a blocking thread: it takes a good part of a second.
+/// Runs `work` on a blocking thread, since key derivation takes a large fraction of a second.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, KeysError> {
     tokio::task::spawn_blocking(work).await.map_err(|_| KeysError::Stopped)
 }
@@ -82,7 +81,7 @@ mod tests {
             Err(IdentityError::SecretMissing)
         ));
         let again = load_keys(registry.clone(), secret()).await.unwrap().authority;
-        assert!(again == authority, "all servers have the same authority");
+        assert!(again == authority, "all nodes should load the same CA");
         let without = load_keys(registry.clone(), None).await.err().unwrap().to_string();
         assert!(without.contains("set `cluster.secret`"), "{without}");
     }

@@ -1,4 +1,4 @@
-//! Leaving the cluster: when clustering is switched off, or when this process ends.
+//! Graceful departure from the cluster, when clustering is disabled or the process shuts down.
 //!
 //! Between its removal from the group and the closing of its port, a node must not wait for the database. During an
 //! outage, the remaining members keep their lease only while every registered server either confirms grants or refuses
@@ -18,17 +18,17 @@ use crate::link::{Links, Purpose};
 use crate::raft::Consensus;
 use crate::{NodeId, message_kind};
 
-/// Time that a leader waits for the other members to leave too, after clustering was switched off. The last one then
-/// ends the group.
+/// Time the leader waits for the other members to leave once clustering is disabled, so that it can release the group
+/// as the last member.
 const OTHERS_LEAVE_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// Timeout for telling the leader that this node leaves. If this node is the leader, another one must be elected first.
+/// Timeout for notifying the leader. Allows for an election in case this node is the leader.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// Timeout for the leader to remove this node.
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 impl Driver {
-    /// Starts leaving. [`Input::Left`] reports the end.
+    /// Starts leaving the cluster. Completion is reported as [`Input::Left`].
     pub(super) fn leave(&mut self) {
         if self.incarnation.is_none() && !self.is_entered || std::mem::replace(&mut self.attempts.is_leaving, true) {
             return;
@@ -39,12 +39,12 @@ impl Driver {
             Some((incarnation.consensus.clone()?, Arc::clone(&incarnation.links)))
         });
         if was_entered {
-            // At once, so that no code uses cluster caches that are not maintained any more.
+            // Switch immediately, so that nothing reads replicated state that is no longer maintained.
             self.services.caches.leave();
         }
         let (registry, inbox, services) = (self.registry.clone(), self.inbox.clone(), self.services.clone());
         let (me, events, fence) = (self.lease.me(), Arc::clone(&self.events), Arc::clone(&self.fence));
-        // The others stay if only this process ends.
+        // If clustering is still enabled, only this node is leaving and there are no others to wait for.
         let timeout = if self.settings.is_enabled {
             Duration::ZERO
         } else {
@@ -59,14 +59,14 @@ impl Driver {
                 Some((consensus, links)) => leave_group(&consensus, &links, &registry, timeout).await,
                 None => None,
             };
-            // If the driver has ended, it has left already.
+            // The driver may have stopped.
             let _ = inbox.send(Input::Left(me)).await;
 
             // An unlisted member does not delay a later takeover. The leader's next renewal also unlists it.
             if let Some(group) = listed_in
                 && let Err(error) = registry.unlist(group, me.0).await
             {
-                tracing::debug!(target: "cluster", %error, "could not remove this node from the member list");
+                tracing::debug!(target: "cluster", %error, "failed to remove this node from the member list");
             }
         });
     }
@@ -94,12 +94,12 @@ async fn leave_group(
             registry.release(group, me.0).await
         };
         if let Err(error) = released.await {
-            tracing::warn!(target: "cluster", %error, "could not release the group lease; it will expire");
+            tracing::warn!(target: "cluster", %error, "failed to release group lease; it will expire");
         }
         return None;
     }
     if !notify_leader(consensus, links).await {
-        tracing::warn!(target: "cluster", "could not tell the leader that this node leaves");
+        tracing::warn!(target: "cluster", "failed to notify the leader that this node is leaving");
         return None;
     }
     Some(group)
@@ -110,14 +110,15 @@ fn is_last(consensus: &Consensus) -> bool {
     consensus.machine().members().len() <= 1
 }
 
-/// Tells the leader that this node leaves. A leader first hands over its role.
+/// Notifies the leader that this node is leaving, first handing over leadership if necessary. Returns `false` on
+/// timeout.
 async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
     let (me, deadline) = (links.node(), Instant::now() + NOTIFY_TIMEOUT);
     while Instant::now() < deadline {
         let is_notified = match consensus.leader() {
             Some(leader) if leader == me => {
                 if let Some(successor) = consensus.hand_over().await {
-                    // If the successor does not get this request, it stands for election a little later.
+                    // If this request is lost, the successor starts an election on its own shortly afterward.
                     let _ = links.call(successor, message_kind::STAND, Bytes::new(), deadline).await;
                 }
                 false
@@ -142,7 +143,7 @@ async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
     false
 }
 
-/// Continues to vote until the leader has removed this node. The leader then closes the link.
+/// Waits, still voting, until the leader has removed this node or closed the link.
 async fn wait_for_removal(consensus: &Consensus, links: &Links, leader: NodeId) {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     let is_member = || consensus.machine().members().contains_key(&links.node());

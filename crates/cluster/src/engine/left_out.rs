@@ -1,27 +1,27 @@
-//! Detection that the cluster goes on without this node, which cannot join it again now. Its clients are then better off
-//! at another node.
+//! Detects that the cluster has continued without this node and that it cannot currently rejoin, in which case its
+//! clients should move to another node.
 //!
-//! This decides nothing about leases. A node that was only paused, or whose whole group has lost its lease, is not left
-//! out: it will probably be back in a moment, with its clients.
+//! Detection has no effect on leases. A node that was merely paused, or whose entire group has lost its lease, does not
+//! count as excluded: it is likely to recover shortly and keeps its clients.
 
 use std::collections::BTreeMap;
 
 use super::driver::Driver;
 use crate::lease::{Micros, NEVER, SECOND, ServerId};
 
-/// Silence after which a member counts as unreachable. A working link carries a message every second.
+/// A member that is silent for this long counts as unreachable. A healthy link carries a message every second.
 const SILENCE_MIN: Micros = 3 * SECOND;
-/// Time between two ticks from which this process counts as having been paused.
+/// A gap this long between ticks means that the process was paused.
 const PAUSE_MIN: Micros = SECOND;
 
-/// Observations that outlast an incarnation.
+/// Evidence of exclusion, kept across incarnations.
 #[derive(Debug)]
 pub(super) struct LeftOut {
     heard_at: BTreeMap<ServerId, Micros>,
     ticked_at: Micros,
-    /// Start of the time in which this process has listened without a pause.
+    /// Time at which the process last resumed from a pause. Earlier silence does not count.
     awake_since: Micros,
-    /// Whether another node has said that this one was declared dead.
+    /// Whether a peer has reported that this node was declared dead.
     pub(super) is_declared_dead: bool,
     is_reported: bool,
 }
@@ -51,7 +51,7 @@ impl LeftOut {
 }
 
 impl Driver {
-    /// Tells the rest of the server once if this node is left out. Call it in every tick.
+    /// Notifies the handler, once, if this node has been excluded. Must be called on every tick.
     pub(super) fn check_left_out(&mut self, now: Micros) {
         let state = &mut self.left_out;
         if now - std::mem::replace(&mut state.ticked_at, now) >= PAUSE_MIN {
@@ -61,15 +61,19 @@ impl Driver {
             (state.is_declared_dead, state.is_reported) = (false, false);
             return;
         }
-        let Some(row) = self.row.as_ref().filter(|_| self.is_entered && !state.is_reported) else {
+        if !self.is_entered || state.is_reported {
+        return;
+        }
+        let Some(row) = &self.row else {
             return;
         };
+
         let mut members = row.members.iter().map(|member| ServerId(member.server));
         let is_unlisted = row.lease_left_millis > 0 && members.clone().all(|server| server != self.server);
         let is_apart = members.any(|server| server != self.server && state.is_unreachable(server, now));
         if (state.is_declared_dead || is_unlisted) && is_apart {
             state.is_reported = true;
-            tracing::warn!(target: "cluster", "the cluster goes on without this node, which does not reach all members");
+            tracing::warn!(target: "cluster", "this node cannot reach all members; the cluster is continuing without it");
             self.services.handler.on_left_out();
         }
     }

@@ -1,4 +1,4 @@
-//! Handler for messages and events from the links of one incarnation.
+//! Dispatches requests, notifications and events from an incarnation's links.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +21,14 @@ use crate::raft::{Consensus, LEADER_TIMEOUT, group_of};
 use crate::state::{Batch, Command};
 use crate::{NodeId, message_kind};
 
-/// Delay that lets an answer leave before the link is closed.
+/// Gives a response time to be sent before the link is closed.
 const ANSWER_DELAY: Duration = Duration::from_millis(20);
-/// Timeout for the log entry that makes the sender of a request a member. The request may be faster than the entry.
+/// Maximum time to wait for a request's sender to become a member, since the request can overtake the log entry that
+/// admits it.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Receiver for the links of one incarnation.
+/// Connects one incarnation's links to the driver, Raft and the RPC handlers.
 pub(super) struct LinkHandler {
     pub(super) me: NodeId,
     pub(super) consensus: Arc<ArcSwapOption<Consensus>>,
@@ -37,7 +38,7 @@ pub(super) struct LinkHandler {
 }
 
 impl LinkHandler {
-    /// Sends an input to the driver. If the inbox is full, the input is dropped; its sender repeats it.
+    /// Sends an input to the driver, dropping it if the inbox is full. The peer will retransmit.
     fn send_input(&self, input: Input) {
         if self.inbox.try_send(input).is_err() {
             base::metrics::CLUSTER_INPUTS_DROPPED.increment();
@@ -54,7 +55,7 @@ impl LinkHandler {
         if kind == message_kind::RAFT {
             return consensus?.answer(&body).await;
         }
-        // All other requests are between members. The links have checked that the sender is in this node's group.
+        // All other requests are accepted only from within this node's group.
         let consensus = consensus.filter(|consensus| from.group == Some(consensus.group()))?;
         if kind == message_kind::RPC && !wait_for_member(&consensus, from.node).await {
             return None;
@@ -75,8 +76,8 @@ impl LinkHandler {
     }
 }
 
-/// Waits until a node is a member, as far as this node knows. Returns `false` if it does not become one: a server may
-/// know the group before it is admitted.
+/// Waits for `node` to appear as a member in the local state, and returns `false` on timeout. Knowing the group is no
+/// proof of membership, because a node can learn it before being admitted.
 async fn wait_for_member(consensus: &Consensus, node: NodeId) -> bool {
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     while !consensus.machine().members().contains_key(&node) {
@@ -88,19 +89,19 @@ async fn wait_for_member(consensus: &Consensus, node: NodeId) -> bool {
     true
 }
 
-/// Removes a member that leaves. It gets its answer first, because after the removal its link is closed. Until then it
-/// still votes, so that members that leave together do not take the majority with them.
+/// Removes a departing member. Removal closes its link, so the response is sent first. The member keeps voting until
+/// then, which preserves the quorum when several leave concurrently.
 async fn remove_member(consensus: Arc<Consensus>, node: NodeId) {
     tokio::time::sleep(ANSWER_DELAY).await;
     consensus.remove_voter(node).await;
     let commands = vec![Command::Down(node)];
     if let Err(error) = consensus.propose(Batch { commands }).await {
-        tracing::debug!(target: "cluster", %error, %node, "could not remove a member that leaves");
+        tracing::debug!(target: "cluster", %error, %node, "failed to remove departing member");
     }
 }
 
-/// Stands for election because the leader leaves. A node that is the only voter does not have to wait until the others
-/// accept a new leader.
+/// Starts an election to replace a departing leader. Unless this node is the only voter, it first waits until the
+/// others will accept a new leader.
 async fn stand_for_election(consensus: Arc<Consensus>) {
     if consensus.voters().len() > 1 {
         tokio::time::sleep(LEADER_TIMEOUT).await;

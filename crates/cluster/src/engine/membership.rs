@@ -1,4 +1,4 @@
-//! Membership of this node: one node id in one group, until the node leaves or is declared dead.
+//! This node's membership in a group, which lasts until the node leaves or is declared dead.
 
 use std::sync::{
     Arc,
@@ -22,27 +22,27 @@ use crate::raft::Consensus;
 use crate::state::{Command, Machine, Outcome};
 use crate::{Group, NodeId, message_kind};
 
-/// Progress of this node's Raft log, and statistics of its links. For the console.
+/// Raft progress and link statistics, for the admin console.
 #[derive(Debug, Clone)]
 pub struct LinkStats {
     /// Current Raft term.
     pub term: u64,
-    /// Index of the last log entry on this node; `None` before the first.
+    /// Index of the last local log entry, or `None` if there is none yet.
     pub log_index: Option<u64>,
     /// Index of the last log entry applied to the state.
     pub applied_index: Option<u64>,
-    /// Links to all known nodes.
+    /// Link statistics for each known peer.
     pub links: Vec<PeerStats>,
 }
 
-/// Membership of this node.
+/// Handle for reading replicated state, proposing commands and messaging peers, under one node ID in one group.
 pub struct Membership {
     pub(super) links: Arc<Links>,
     pub(super) consensus: Arc<Consensus>,
     pub(super) proposer: Arc<Proposer>,
     fence: Arc<Fence>,
     over: CancellationToken,
-    /// The same as `over`, for callers that ask often.
+    /// Mirrors the cancellation token, but is cheaper to check on hot paths.
     is_over: AtomicBool,
 }
 
@@ -63,25 +63,25 @@ impl Membership {
         }
     }
 
-    /// Id of this node.
+    /// Returns this node's ID, which is fixed for the duration of the membership.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.links.node()
     }
 
-    /// Group of the membership.
+    /// Returns the group that this node has joined.
     #[must_use]
     pub fn group(&self) -> Group {
         self.consensus.group()
     }
 
-    /// Fence of this process, shared by all its incarnations.
+    /// Returns the process's fence, which all incarnations share.
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence
     }
 
-    /// Returns `true` if this membership has ended. Nothing can be done through it any more.
+    /// Returns `true` if this membership has ended and the handle is no longer usable.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Acquire)
@@ -92,24 +92,24 @@ impl Membership {
         self.over.cancel();
     }
 
-    /// Runtime of the cluster's own tasks.
+    /// Returns the runtime that runs the cluster's own tasks.
     pub(crate) fn runtime(&self) -> &Handle {
         self.links.runtime()
     }
 
-    /// Reads the replicated state, as known to this node. The Raft log waits while the closure runs.
+    /// Runs `read` on the local replica of the state. Raft cannot apply entries until it returns.
     pub fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         read(&self.consensus.machine())
     }
 
-    /// Returns a copy of the replicated state, and the index of the last log entry applied to it. At the same index the
-    /// state is the same on all members. The copy is cheap.
+    /// Returns the last applied log index and a cheap copy of the replicated state. All members have the same state at
+    /// the same index.
     #[must_use]
     pub fn snapshot(&self) -> (u64, Machine) {
         self.consensus.snapshot()
     }
 
-    /// Returns the progress of the Raft log and the statistics of the links.
+    /// Returns Raft progress and link statistics.
     #[must_use]
     pub fn stats(&self) -> LinkStats {
         let (term, log_index, applied_index) = self.consensus.progress();
@@ -128,10 +128,10 @@ impl Membership {
         self.with_state(|machine| machine.members().keys().copied().filter(|node| *node != me).collect())
     }
 
-    /// Proposes a command, and waits until its result is known on this node.
+    /// Proposes a command and waits until it has been applied on this node.
     ///
     /// # Errors
-    /// If the cluster did not decide in time, or if this membership has ended. The command may still be carried out.
+    /// Fails on timeout or if the membership has ended. The command may still be applied.
     #[crate::boxed]
     pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         tokio::select! {
@@ -141,10 +141,11 @@ impl Membership {
         }
     }
 
-    /// Appends a message to the ordered stream to a member. Never waits. Returns how long the sender should pause.
+    /// Appends a message to a member's ordered stream without waiting. Returns how long the sender should pause, as
+    /// backpressure.
     ///
     /// # Errors
-    /// Returns the message if the member is gone or does not keep up.
+    /// Hands the message back if the member is gone or is not keeping up.
     pub fn send(&self, node: NodeId, message: Bytes) -> Result<Duration, Bytes> {
         use crate::link::SendError::{Full, TooLong, Unknown};
         if self.is_over() {
@@ -160,7 +161,7 @@ impl Membership {
         }
     }
 
-    /// The transport of [`base::rpc`]: sends an encoded request to members, and returns one result for each.
+    /// Sends an encoded [`base::rpc`] request to the given members and returns one result for each.
     #[crate::boxed]
     pub async fn ask(
         &self,
@@ -179,7 +180,7 @@ impl Membership {
     async fn call_node(&self, node: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RpcError> {
         loop {
             if self.is_over() {
-                // This node has lost its membership. The other one may still be a member.
+                // Not `Gone`: our membership has ended, but the target may still be a member.
                 return Err(RpcError::Timeout);
             }
             if !self.with_state(|machine| machine.members().contains_key(&node)) {
@@ -192,7 +193,7 @@ impl Membership {
             {
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Unreachable | CallError::Busy) if Instant::now() < deadline => {}
-                // Its membership has ended, or is about to be declared ended.
+                // The target's membership has ended, which the log should soon reflect.
                 Err(CallError::OtherGroup) if Instant::now() < deadline => {}
                 Err(_) => return Err(RpcError::Timeout),
             }
@@ -201,10 +202,10 @@ impl Membership {
     }
 }
 
-/// Delay before an unreachable member is tried again. The link may come back, or the member may be declared dead.
+/// Delay before retrying an unreachable member, which may meanwhile reconnect or be declared dead.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The membership that gets the callbacks; empty while there is none.
+/// The membership for which callbacks are currently delivered, if any.
 #[derive(Default)]
 pub(super) struct ActiveMembership(Mutex<Option<Arc<Membership>>>);
 

@@ -1,20 +1,16 @@
-//! The engine: combines the parts of this crate into a cluster, and is the interface for the rest of the server.
+//! The cluster engine, which ties this crate's components together behind its public interface.
 //!
-//! One task, the driver, takes all decisions. It passes input from the links, the Raft log and the database to the
-//! lease, carries out the effects of the lease, and starts and ends incarnations. Everything that waits runs in a task
-//! of its own and reports back.
+//! A single task, the driver, makes all decisions. It feeds input from the links, Raft and the database into the lease
+//! state machine, executes the resulting effects, and starts and ends incarnations. Anything that has to wait runs in a
+//! separate task and reports back to the driver.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | starting and stopping, status for the console | `cluster` |
-//! | this node as a member: commands, messages, requests | `membership` |
-//! | callbacks into the rest of the server | `handler` |
-//! | the driver; its inputs, effects and timers; joining, leaving, status | `driver`; `input`, `effects`, `ticks`; `incarnation`, `leave`, `status` |
-//! | the fence: whether this node may act | `fence` |
-//! | proposing commands to the Raft leader | `proposer` |
-//! | nodes and their addresses | `finder`, `registry_view` |
-//! | this server's row in the server registry | `heartbeat` |
-//! | messages and events from the links | `link_handler` |
+//! - `cluster`, `membership`, `handler` and `fence` form the public interface.
+//! - `driver` runs the event loop, with the help of `input`, `effects`, `ticks` and `status`.
+//! - `incarnation` and `leave` join and leave a group.
+//! - `proposer` submits commands to the Raft leader.
+//! - `finder` and `registry_view` track peers and their socket addresses.
+//! - `heartbeat` maintains this node's row in the server registry.
+//! - `link_handler` dispatches messages and events from the links.
 
 mod cluster;
 mod driver;

@@ -1,5 +1,4 @@
-//! Proposer: gathers commands into batches, sends them to the Raft leader, and waits until they are applied on this
-//! node.
+//! Batches commands, submits them to the Raft leader and waits for them to be applied locally.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,30 +14,29 @@ use crate::message_kind;
 use crate::raft::{Consensus, NotProposed};
 use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome};
 
-/// Limit for batches in flight. During that time, new commands go into the next batch.
+/// Maximum number of batches in flight. Further commands accumulate in the next batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 2;
-/// Timeout for a decision. An election takes less.
+/// Proposal timeout, long enough to cover an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay before the next attempt to send a batch that no leader has accepted.
+/// Delay before resending a batch that no leader has accepted.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Limit for waiting commands. It is higher than the number that the clients of a node can cause before their requests
-/// time out.
+/// Maximum number of queued commands. Exceeds what a node's clients can generate before their requests time out.
 const MAX_WAITING: usize = 64 * 1024;
 
-/// Error of a proposed command.
+/// Reasons why a proposal can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// The cluster did not decide in time. The command may still be carried out.
+    /// The command was not confirmed in time, but may still be applied.
     Undecided,
-    /// Too many commands are waiting.
+    /// The proposal queue is full.
     Busy,
 }
 
 impl Translatable for ProposeError {
     fn text(&self) -> Text {
         match self {
-            Self::Undecided => text!("the cluster did not decide in time"),
-            Self::Busy => text!("too many requests are waiting for the cluster"),
+            Self::Undecided => text!("timed out waiting for cluster consensus"),
+            Self::Busy => text!("too many pending cluster requests"),
         }
     }
 }
@@ -50,7 +48,7 @@ struct Waiting {
     reply: oneshot::Sender<Result<Outcome, ProposeError>>,
 }
 
-/// Proposes the commands of one incarnation to its group.
+/// Submits one incarnation's commands to its group.
 pub(super) struct Proposer {
     consensus: Arc<Consensus>,
     links: Arc<Links>,
@@ -121,11 +119,12 @@ impl Proposer {
         }
     }
 
-    /// Sends a batch to the leader until one accepts it. It may be applied twice, which commands allow for.
+    /// Sends a batch to the leader, retrying until the timeout, and waits for it to be applied locally. A retry may
+    /// apply the batch twice, which commands are designed to tolerate.
     async fn decide(&self, batch: Batch) -> Option<Vec<Outcome>> {
         let deadline = Instant::now() + TIMEOUT;
         let body: Bytes = postcard::to_allocvec(&batch)
-            .expect("plain data can be serialised")
+            .expect("serializing plain data cannot fail")
             .into();
         while Instant::now() < deadline {
             let sent = self.send_to_leader(&batch, &body, deadline);
@@ -153,7 +152,7 @@ impl Proposer {
     }
 }
 
-/// Proposes another node's batch. On the leader.
+/// Proposes a batch forwarded by a follower. Called on the leader.
 pub(super) async fn propose_for(consensus: &Consensus, body: &[u8]) -> Option<Bytes> {
     let batch: Batch = postcard::from_bytes(body).ok()?;
     match consensus.propose(batch).await {

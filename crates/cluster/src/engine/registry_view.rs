@@ -1,4 +1,4 @@
-//! This node's view of the server registry: servers, their node ids and their addresses.
+//! Local view of the server registry, which maps servers (installations) to their node IDs and socket addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,24 +11,24 @@ use crate::Group;
 use crate::NodeId;
 use crate::lease::{Row, ServerId};
 
-/// Limit for remembered node ids: a few for each of the servers that a cluster may have.
+/// Maximum number of node IDs to remember, enough for several incarnations of every server.
 const MAX_NODES: usize = 1_024;
-/// Silence after which a server in the registry does not count as alive. Heartbeats come every 2 s.
+/// Heartbeat age at which a registered server no longer counts as alive. Heartbeats are sent every 2 s.
 const SILENT_MILLIS: i64 = 3_000;
 
-/// Computes the id of a server from its key.
+/// Derives a server's ID from its key.
 pub(super) fn server_id(key: &str) -> ServerId {
     let digest = Sha256::digest(key.as_bytes());
-    let (first, _) = digest.split_first_chunk::<8>().expect("a digest has 32 bytes");
+    let (first, _) = digest.split_first_chunk::<8>().expect("SHA-256 digest is 32 bytes");
     ServerId(u64::from_be_bytes(*first))
 }
 
 /// Known servers and nodes.
 #[derive(Debug, Default)]
 pub(super) struct RegistryView {
-    /// Server of each node id, also of earlier ones.
+    /// Maps current and past node IDs to their servers.
     servers: BTreeMap<NodeId, ServerId>,
-    /// Newest node id of each registered server.
+    /// Latest node ID of each registered server.
     newest_nodes: BTreeMap<ServerId, NodeId>,
     located: Located,
     /// Nodes that report themselves as members, with their servers' names.
@@ -57,7 +57,7 @@ impl RegistryView {
         self.apply_addresses();
     }
 
-    /// Updates the addresses of nodes.
+    /// Records the addresses at which the finder has located nodes.
     pub(super) fn update_addresses(&mut self, located: Located) {
         self.located = located;
         self.apply_addresses();
@@ -76,12 +76,11 @@ impl RegistryView {
         self.newest_nodes.keys().copied()
     }
 
-    /// Returns the newest node id of a server.
     pub(super) fn newest_node(&self, server: ServerId) -> Option<NodeId> {
         self.newest_nodes.get(&server).copied()
     }
 
-    /// Returns the server of a node id, also of an earlier one.
+    /// Returns the server that a current or past node ID belongs to.
     pub(super) fn server(&self, node: NodeId) -> Option<ServerId> {
         self.servers.get(&node).copied()
     }
@@ -96,18 +95,18 @@ impl RegistryView {
         self.members.iter().map(|(node, name)| (*node, name.as_str()))
     }
 
-    /// Returns all known node ids.
+    /// Returns all known node IDs, including past ones.
     pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.servers.keys().copied()
     }
 }
 
-/// Returns `true` if a server has recently reported itself as a member. A server that died or was cut off does not.
+/// Returns `true` if a server has recently reported itself as a member, which rules out dead and cut-off servers.
 fn is_living_member(server: &Server) -> bool {
     server.state.node_status == NodeStatus::Member && server.silent_millis < SILENT_MILLIS
 }
 
-/// Converts the row to the type that the lease uses.
+/// Converts the stored row to the lease's representation.
 pub(super) fn row(read: &ClusterRow) -> Row {
     let members = read
         .members
@@ -122,7 +121,7 @@ pub(super) fn row(read: &ClusterRow) -> Row {
     }
 }
 
-/// Returns the group in the row; `None` before the first one.
+/// Returns the row's group, or `None` if there has never been one.
 pub(super) fn group(read: &ClusterRow) -> Option<Group> {
     (read.group.epoch > 0).then_some(Group {
         epoch: read.group.epoch,

@@ -1,4 +1,4 @@
-//! Status of this server: moves the fence, and updates the server registry and the console.
+//! Propagates the driver's state to the fence, the server registry and status watchers.
 
 use storage::ServerState;
 
@@ -8,13 +8,13 @@ use super::heartbeat::Registered;
 use crate::lease::Micros;
 
 impl Driver {
-    /// Returns `true` if this server was standalone until now, and may continue to act while its sessions are
-    /// published.
+    /// Returns `true` during the grace period in which a previously standalone node may keep acting while its sessions
+    /// are published.
     fn is_still_standalone(&self, now: Micros) -> bool {
         now < self.standalone_until
     }
 
-    /// Opens the fence for as long as this node may act, and reports when it closes.
+    /// Sets the fence's deadline, and notifies the handler if the node has just been fenced.
     pub(super) fn move_fence(&mut self, now: Micros) {
         if !self.should_be_member() {
             self.was_active = false;
@@ -34,7 +34,7 @@ impl Driver {
                         target: "cluster",
                         server = self.options.name,
                         node = %incarnation.me,
-                        "this node is fenced: it has lost contact with its cluster",
+                        "this node is fenced: lost contact with the cluster",
                     );
                     self.services.handler.on_fenced();
                 }
@@ -47,7 +47,7 @@ impl Driver {
             _ => {
                 self.fence.close();
                 if std::mem::take(&mut self.was_active) {
-                    tracing::warn!(target: "cluster", "this node is fenced: it belongs to no group and looks for one");
+                    tracing::warn!(target: "cluster", "this node is fenced: looking for a group to join");
                     self.services.handler.on_fenced();
                 }
             }
@@ -68,11 +68,11 @@ impl Driver {
         }
     }
 
-    /// Describes the refusal by another server, while this one wants to join.
+    /// Returns a diagnostic if this node is trying to join and a peer has rejected it.
     fn refusal(&self, member_status: MemberStatus) -> Option<String> {
         let address = self.server_keys.refused_by()?;
         matches!(member_status, MemberStatus::Joining | MemberStatus::Fenced).then(|| {
-            format!("the server at {address} does not find this one in its database; do both use the same database?")
+            format!("the node at {address} cannot find this node in its database; check that both use the same database")
         })
     }
 
@@ -112,12 +112,14 @@ impl Driver {
                 })
                 .collect();
         }
+
         self.events.senior(status.senior);
         self.status.send_if_modified(|before| {
             let is_new = *before != status;
             *before = status;
             is_new
         });
+
         let registered = Registered {
             number: self.lease.me().0,
             state: ServerState {
@@ -129,7 +131,7 @@ impl Driver {
                     .unwrap_or_default(),
             },
         };
-        // An ended node id stays registered until the next one is known.
+        // ID 0 means that the node is between incarnations. Keep the old ID registered until there is a new one.
         if registered.number > 0 {
             self.registered.send_if_modified(|before| {
                 let is_new = *before != registered;

@@ -1,4 +1,4 @@
-//! Periodic work of the driver.
+//! The driver's periodic work: lease ticks, cache expiry and fast leader failover.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::raft::LEADER_TIMEOUT;
 use crate::state::Command;
 use crate::{NodeId, clock};
 
-/// Silence after the proof of a leader's death, before this node stands for election. A living leader sends something
-/// every 150 ms.
+/// Time a leader must stay silent after being proven dead before this node starts an election. A live leader sends a
+/// message every 150 ms.
 const DEAD_LEADER_SILENCE: Micros = 200_000;
-/// Further delay of the last voter. The others see the proof and stand for election within two ticks.
+/// Extra delay for the voter with the highest ID. The others see the proof and become candidates within two ticks.
 const LAST_VOTER_DELAY: Micros = 150_000;
 /// Interval between checks for expired entries.
 const EXPIRY_INTERVAL: Micros = 250_000;
@@ -20,7 +20,7 @@ impl Driver {
     pub(super) fn tick(&mut self) {
         let now = clock::now();
         if self.incarnation.is_none() && self.number.is_none() && now >= self.attempts.next_number {
-            // Also for a standalone server: its row in the registry needs a current node id.
+            // Even a standalone node needs a current ID for its registry row.
             self.take_number();
         }
         if self.should_be_member() && self.incarnation.is_none() {
@@ -44,7 +44,7 @@ impl Driver {
         self.expire_if_due(now);
     }
 
-    /// Removes expired entries. Only the leader does this for the cluster, so only its clock counts.
+    /// Removes expired entries. In a cluster only the leader does this, so only its clock matters.
     fn expire_if_due(&mut self, now: Micros) {
         if now - self.last_expiry_at < EXPIRY_INTERVAL {
             return;
@@ -77,14 +77,15 @@ impl Driver {
 
     /// Starts an election if the leader is proven dead.
     ///
-    /// Voters refuse all candidates for [`LEADER_TIMEOUT`] after they heard their leader, unless they have been
-    /// candidates themselves. So all of them stand for election. The one with the highest id comes last and wins: of
-    /// two candidates in the same term, voters prefer the higher id.
+    /// A voter rejects all candidates for [`LEADER_TIMEOUT`] after last hearing from its leader, unless it has become a
+    /// candidate itself. Every voter therefore starts an election. The one with the highest ID goes last and wins,
+    /// because voters prefer the higher ID among candidates in the same term.
     ///
-    /// That one cannot win if it lacks the leader's last entry. So each node does this once, and leaves further rounds to
-    /// openraft, which holds such a candidate back.
+    /// That voter cannot win if it lacks the leader's last entry, so each node forces only one election and leaves
+    /// further rounds to openraft, which makes such a candidate back off.
     ///
-    /// No lease depends on that refusal. A new leader counts all grants from the start of its own term.
+    /// Bypassing the timeout is safe for leases, because a new leader treats all grants as issued at the start of its
+    /// term.
     fn elect_if_due(&mut self, now: Micros) {
         let Some((leader, dead_since)) = self.find_dead_leader(now) else {
             return;
@@ -97,6 +98,7 @@ impl Driver {
         if !voters.contains(&me) {
             return;
         }
+
         let silence = incarnation.links.heard(leader).map_or(Micros::MAX, |heard| {
             Micros::try_from(heard.elapsed().as_micros()).unwrap_or(Micros::MAX)
         });
@@ -110,8 +112,8 @@ impl Driver {
         }
     }
 
-    /// Returns the leader if it is proven dead, and the time since when this is known. After an election without a
-    /// winner no leader is known; then it is still the one to replace.
+    /// Returns the leader and the time its death was detected, if it is proven dead. While there is no leader, as after
+    /// a failed election, the previous one is still returned.
     fn find_dead_leader(&mut self, now: Micros) -> Option<(NodeId, Micros)> {
         let incarnation = self.incarnation.as_ref()?;
         let known = self.dead_leader;
@@ -136,7 +138,7 @@ fn is_election_due(silence: Micros, dead_for: Micros, since_election: Micros, is
     let delay = if silence >= dead_for {
         DEAD_LEADER_SILENCE
     } else {
-        // It was heard after the proof, so it may be alive after all.
+        // The leader was heard from after the proof, so it may be alive after all.
         Micros::try_from(LEADER_TIMEOUT.as_micros()).unwrap_or(SECOND)
     };
     let stagger = if is_last { LAST_VOTER_DELAY } else { 0 };
@@ -170,7 +172,7 @@ mod tests {
         let dead_for = 5 * SECOND;
         let is_due = |since_election| is_election_due(Micros::MAX, dead_for, since_election, true);
 
-        assert!(is_due(dead_for + 1), "that election replaced an earlier leader");
+        assert!(is_due(dead_for + 1), "election for an earlier leader should not count");
         for since_election in [0, SECOND, dead_for] {
             assert!(!is_due(since_election), "{since_election} µs after the first round");
         }

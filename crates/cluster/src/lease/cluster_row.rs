@@ -1,4 +1,8 @@
-//! The cluster row in the database: watching it, leaving for a newer group, taking over, renewing.
+//! Decisions based on the cluster row: renewal, admission, takeover and leaving for a newer group.
+//!
+//! **Invariant:** a node takes over only when no other node can be active. This must hold even after a *lost takeover*,
+//! whose commit a database failover discarded while the new group kept running. A failover always interrupts reads, so
+//! an unbroken series of reads lasting as long as a lease rules out such a group.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +10,18 @@ use super::lease::Periodic;
 use super::{Bug, Effect, Lease, Message, Micros, NEVER, Row, RowKey, ServerId, TakeoverReason};
 use crate::{Group, NodeId};
 
-/// Results of reading the cluster row.
+/// Tracks what successive reads of the cluster row have shown.
 #[derive(Debug, Clone)]
 pub(super) struct RowWatch {
     pub(super) read: Periodic,
     pub(super) members: BTreeMap<NodeId, ServerId>,
-    /// Time of the last known renewal of this node's group in the row.
+    /// Time of the last known renewal of this group's lease.
     pub(super) renewed_at: Micros,
+    /// The row's current version, and since when it has been observed without a gap.
     seen: Option<(RowKey, Micros)>,
-    /// Group that all reads since a certain time have shown: group, first read, start of the last read.
+    /// The current unbroken run of reads showing one group, as (group, end of first read, start of latest read).
     steady: Option<(Option<Group>, Micros, Micros)>,
-    /// Start of the current series of reads without a gap.
+    /// Start of the current unbroken series of reads, regardless of group.
     gapless_since: Micros,
 }
 
@@ -44,7 +49,7 @@ impl RowWatch {
         if has_gap || self.seen.is_none_or(|(seen, _)| seen != key) {
             self.seen = Some((key, now));
         }
-        // A slow answer that arrives after a later one makes no gap.
+        // A read that completes out of order must not move this time backward and create a false gap.
         let last = last.max(began);
         self.steady = match self.steady {
             Some((group, since, _)) if group == row.group && !has_gap => Some((group, since, last)),
@@ -58,7 +63,7 @@ impl RowWatch {
             .is_some_and(|(key, since)| key.group == Some(group) && now - since >= duration)
     }
 
-    /// Time at which the current group was first read, without a gap since then.
+    /// Returns the time since which the current group has been observed without a gap.
     pub(super) fn group_seen_at(&self) -> Micros {
         self.steady.map_or(Micros::MAX, |(_, since, _)| since)
     }
@@ -69,8 +74,7 @@ impl RowWatch {
             .is_some_and(|(_, _, last)| now - self.gapless_since >= duration && now - last <= gap)
     }
 
-    /// Returns `true` if all reads for at least `duration` have shown this group, without a gap in which the row could
-    /// have had another one.
+    /// Returns `true` if reads have shown `group` for at least `duration`, with no gap that could hide another group.
     fn has_shown_group_for(&self, group: Group, now: Micros, duration: Micros, gap: Micros) -> bool {
         self.steady
             .is_some_and(|(seen, since, last)| seen == Some(group) && now - since >= duration && now - last <= gap)
@@ -104,15 +108,15 @@ impl Lease {
         }
     }
 
-    /// Handles a sign of another group. A fenced member of an older group leaves for it.
+    /// Handles evidence that `group` exists. A fenced member of an older group leaves in order to join it.
     pub fn on_group_seen(&mut self, group: Group, now: Micros) {
         if self.group().is_some_and(|mine| mine.epoch < group.epoch) && !self.is_active(now) && !self.has_left() {
             self.leave();
         }
     }
 
-    /// Handles the result of [`Effect::RenewRow`], which began at `sent`. `is_ours` is `false` when the row has another
-    /// group.
+    /// Handles the result of an [`Effect::RenewRow`] that began at `sent`. `is_ours` is `false` if the row now belongs
+    /// to another group.
     pub fn on_renewed(&mut self, group: Group, is_ours: bool, sent: Micros, now: Micros) {
         if self.has_left() || self.group() != Some(group) {
             return;
@@ -133,9 +137,10 @@ impl Lease {
         }
     }
 
-    /// Counts a renewal that began at `sent`. After the lease has expired it counts only if no takeover can have come
-    /// between. A database failover may have forgotten a takeover, and the group that won it may still act until its
-    /// lease ends.
+    /// Extends the group lease after a renewal that began at `sent`.
+    ///
+    /// An expired lease is revived only if an intervening takeover can be ruled out, because the group created by a
+    /// lost takeover stays active until its own lease expires.
     pub(super) fn count_renewal(&mut self, sent: Micros, now: Micros) {
         let Some(group) = self.group() else { return };
         let until = sent + self.usable_group_lease();
@@ -153,14 +158,17 @@ impl Lease {
     }
 
     pub(super) fn on_join(&mut self, from: NodeId, server: ServerId, now: Micros) {
-        let Some(group) = self.group().filter(|_| self.leadership.is_some()) else {
+        if self.leadership.is_none() {
+        return;
+        }
+        let Some(group) = self.group() else {
             return;
         };
         if self.is_departed(from) {
             self.send(from, Message::Gone { group });
         } else if self.may_admit(from, now) {
-            // The node is listed before its first grant. Otherwise another node could take over at once without knowing
-            // of it.
+            // List the node before its first grant. Otherwise, a node that is unaware of it could take over
+            // immediately.
             self.emit(Effect::ListMember(group, from, server));
         }
     }
@@ -174,7 +182,8 @@ impl Lease {
         has_row && is_new && self.is_active(now) && self.members().len() < super::MAX_SERVERS
     }
 
-    /// Checked again when the listing is done: the node may have joined and died in the meantime.
+    /// Returns `true` if `node` is a former member. Admission checks this again after listing a node, which may have
+    /// joined and died in the meantime.
     pub(super) fn is_departed(&self, node: NodeId) -> bool {
         let departed = self.view.as_ref().is_some_and(|view| view.departed.contains(node));
         departed && !self.members().contains_key(&node) && !self.has_bug(Bug::Rejoin)
@@ -192,28 +201,28 @@ impl Lease {
         }
     }
 
-    /// Returns `true` if this node may take a row whose lease was released. There is no grant to wait for, unless a
-    /// database failover has forgotten a takeover. So one of two conditions must hold: all other servers report that
-    /// they are idle, or the reads have had no gap for so long that a forgotten group is fenced by now. A failover
-    /// always causes such a gap.
+    /// Returns `true` if this node may take over a released lease.
+    ///
+    /// No grants are outstanding unless a takeover was lost. To rule that out, either all other servers must be idle,
+    /// or reads must have been unbroken for long enough that the lost group is fenced by now.
     fn may_take_released(&self, now: Micros) -> bool {
         let is_quiet = now - self.membership.active_seen_at > self.settings.quiet_time;
         let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
         self.all_others_idle(now) || is_quiet && self.watch.has_read_without_gap_for(now, watch_time, gap)
     }
 
-    /// Returns `true` if this node may take over without waiting for the lease to end.
+    /// Returns `true` if this node may take over without waiting for the lease to expire.
     ///
-    /// It must be listed, and all other members must be proven dead: those in the row and those that this node knows,
-    /// in case the row has forgotten one. The next process on a dead member's server may act in a group that a database
-    /// failover forgot. So either all other servers must be idle, or the reads must have had no gap for as long as such
-    /// a group can act.
+    /// This node must be listed and all other members proven dead, including members that it knows about but the row
+    /// has lost. A dead member's server could also have restarted and be active in a lost group, so either all other
+    /// servers must be idle, or reads must have been unbroken for as long as such a group can last.
     fn may_take_over_at_once(&self, row: &Row, now: Micros) -> bool {
         let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
         let is_safe = self.all_others_idle(now) || self.watch.has_read_without_gap_for(now, watch_time, gap);
         if !is_safe && !self.has_bug(Bug::Forgotten) {
             return false;
         }
+
         let is_listed = self.group().is_some() && self.group() == row.group && row.members.contains_key(&self.me);
         let is_dead = |node: &NodeId| *node == self.me || self.proofs.is_dead(*node);
         if let (true, true, Some(view)) = (is_listed, self.has_bug(Bug::Listed), &self.view) {
@@ -225,14 +234,14 @@ impl Lease {
         is_listed && others.peek().is_some() && others.all(|(node, _)| is_dead(node))
     }
 
-    /// Returns `true` if this node is a member of the group in the row. A member is known to its group, however new its
-    /// server is.
+    /// Returns `true` if this node is a member of the row's group, which then knows about it no matter how recently it
+    /// registered.
     fn is_in(&self, row: &Row) -> bool {
         self.group().is_some() && self.group() == row.group && self.members().contains_key(&self.me)
     }
 
-    /// Returns `true` if this node may take over an expired lease. It has to wait, unless all other servers report that
-    /// they are idle.
+    /// Returns `true` if this node may take over an expired lease. All waiting periods must have elapsed, unless every
+    /// other server is idle.
     fn may_take_expired(&self, row: &Row, now: Micros) -> bool {
         let settings = &self.settings;
         let is_unchanged = self

@@ -1,4 +1,4 @@
-//! Tests of takeovers, also after a database failover that may have forgotten one.
+//! Tests for takeovers, including after a database failover that may have lost one.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ use crate::{Group, NodeId};
 
 const GROUP: Group = Group { epoch: 1, id: 1 };
 
-/// Node 2 on server 1 is listed together with node 1 on server 0. A probe of server 0 ends with `answer` at
-/// `answer_at`. The lease of node 2 has expired, and it reads the row at the times in `reads`, in seconds. `expected`:
-/// whether it takes over at once.
+/// Asserts whether node 2 (on server 1) takes over immediately from node 1 (on server 0). Both are listed, and node 2
+/// has no valid grant. It reads the row at the times in `reads`, and probes server 0 at `answer_at`. Times are in
+/// seconds.
 #[track_caller]
 fn check(reads: &[Micros], answer_at: Micros, answer: ProbeResult, expected: bool) {
     let members: BTreeMap<_, _> = [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into();
@@ -56,7 +56,7 @@ fn check(reads: &[Micros], answer_at: Micros, answer: ProbeResult, expected: boo
         };
         takes |= lease.take_effects().iter().any(is_takeover);
     }
-    assert_eq!(takes, expected, "reads at {reads:?}, an answer at {answer_at}");
+    assert_eq!(takes, expected, "reads at {reads:?}, probe at {answer_at}");
 }
 
 #[test]
@@ -64,18 +64,18 @@ fn a_survivor_takes_over_at_once_only_if_no_forgotten_group_can_act() {
     let without_gap: Vec<Micros> = (1..=9).collect();
     let next_node = ProbeResult::Alive(NodeId(3));
     check(&without_gap, 8, next_node, true);
-    // Reads fail from 9 s on. At 12 s the row can be read again, and is unchanged.
+    // Reads start failing at 9 s and recover at 12 s, with the row unchanged.
     let with_gap: Vec<Micros> = (1..=8).chain([12]).collect();
     check(&with_gap, 11, next_node, false);
     let long_after_gap: Vec<Micros> = (1..=8).chain(12..=18).collect();
     check(&long_after_gap, 11, next_node, true);
-    // No process runs on server 0, so none can act there.
+    // No process is running on server 0, so it cannot be active in another group.
     check(&[1, 2], 2, ProbeResult::Refused, true);
     check(&[1, 2], 2, next_node, false);
 }
 
-/// A server reads the row at the times in `reads`, in seconds; at the last read the lease is released. `expected`:
-/// whether it founds a new group at that read.
+/// Asserts whether a node takes over after reading the row at the times in `reads` (in seconds). Only the last read
+/// shows the lease as released.
 #[track_caller]
 fn check_released(reads: &[Micros], expected: bool) {
     let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
@@ -87,7 +87,7 @@ fn check_released(reads: &[Micros], expected: bool) {
             group: Some(GROUP),
             lease_seq: 1,
             is_expired: true,
-            is_released: second == reads.last().expect("there are some"),
+            is_released: second == reads.last().expect("reads is not empty"),
             members: BTreeMap::new(),
         };
         lease.on_row(&row, second * SECOND - 10_000, second * SECOND);
@@ -147,7 +147,7 @@ fn a_released_row_is_taken_at_once_when_all_other_servers_are_idle() {
     check(half, &[0], again, again, false);
     check(half, &[0, 3], again, again, false);
     check(half, &[0, 2], again, 3 * SECOND, false);
-    // A server that reported idle earlier may have taken over since.
+    // Reports that predate the first read do not count, as the server may have taken over since.
     check(again + 1, &[0, 2], again, again + 2, false);
 }
 
@@ -181,7 +181,7 @@ fn a_founder_without_a_raft_leader_does_not_take_over_from_itself() {
     let before = Lease::new(NodeId(1), ServerId(1), 0, Settings::default(), 0);
     let mut lease = before
         .after_takeover(NodeId(2), GROUP, SECOND, SECOND)
-        .expect("it does not act");
+        .expect("inactive node should accept the takeover");
     lease.on_servers([ServerId(0), ServerId(1)]);
     let row = Row {
         group: Some(GROUP),
@@ -198,7 +198,7 @@ fn a_founder_without_a_raft_leader_does_not_take_over_from_itself() {
     assert!(!lease.take_effects().iter().any(is_takeover));
 }
 
-/// A node that reported idle once may have joined since, let in by a leader that died a moment later.
+/// After reporting idle, a node may have been admitted by a leader that then died.
 #[test]
 fn one_idle_report_does_not_prove_that_all_others_were_idle_together() {
     let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
@@ -221,7 +221,7 @@ fn one_idle_report_does_not_prove_that_all_others_were_idle_together() {
     report_idle(&mut lease, SECOND, SECOND + 1);
     lease.on_probe_result(ServerId(0), ProbeResult::Refused, SECOND + 2, SECOND + 3);
     assert!(!takes(&mut lease, SECOND + 4));
-    // A late answer to the same ping proves nothing more.
+    // A late reply to the same ping proves nothing new.
     report_idle(&mut lease, SECOND, SECOND + 5);
     assert!(!takes(&mut lease, SECOND + 6));
     report_idle(&mut lease, SECOND + 7, SECOND + 8);
@@ -232,7 +232,7 @@ fn idle(server: ServerId, asked_at: Micros) -> Message {
     Message::Idle { server, asked_at }
 }
 
-/// After that time this node may have reported again that it belongs to no group.
+/// After the timeout, this node may already have reported itself idle again.
 #[test]
 fn a_takeover_that_is_confirmed_too_late_is_dropped() {
     let check = |answered: Micros, expected: bool| {

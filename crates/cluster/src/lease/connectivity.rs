@@ -1,21 +1,24 @@
-//! Full connectivity: when two members cannot reach each other, the leader stops granting leases to one of them.
+//! Enforces full connectivity: when two members cannot reach each other, the leader stops issuing grants to one of
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Lease, LeaseRequest, MAX_SERVERS, Micros};
 use crate::NodeId;
 
-/// Silence after which a node reports a member as unreachable, in its lease requests.
+/// A member that has been silent for this long is reported as unreachable in lease requests.
 const SILENT: Micros = 2_000_000;
 
-/// The leader compares only members that it has heard within this time; a dead member does not count as a broken pair.
-/// Shorter than [`SILENT`], so that a paused member drops out before another node reports it.
+/// The leader considers only members it has heard from within this time, so that a dead member is not mistaken for a
+/// broken link. Shorter than [`SILENT`], so a paused member is excluded before any peer reports it.
 const HEARD: Micros = 1_500_000;
 
-/// Pairs of members that cannot reach each other, and since when, as reported in lease requests.
+/// The leader's view of broken links, as reported in lease requests.
 #[derive(Debug, Default)]
 pub(super) struct Connectivity {
+    /// The peers that each member last reported as unreachable.
     down: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// Time of the first report for each (reporter, unreachable peer) pair.
     since: BTreeMap<(NodeId, NodeId), Micros>,
 }
 
@@ -36,7 +39,7 @@ impl Connectivity {
         }
     }
 
-    /// Members that `node` has been cut off from for at least `duration`.
+    /// Returns the members that `node` has been disconnected from for at least `duration`.
     fn cut_peers(&self, node: NodeId, duration: Micros, now: Micros) -> BTreeSet<NodeId> {
         let old = self.since.iter().filter(|(_, since)| now - **since >= duration);
         old.filter_map(|((a, b), _)| {
@@ -49,8 +52,8 @@ impl Connectivity {
         .collect()
     }
 
-    /// Returns `true` if `node` is the one of a pair that must leave: it reaches fewer members, or as many and joined
-    /// later.
+    /// Returns `true` if `node` is the end of a broken link that must leave: the one with more broken links or, on a
+    /// tie, the higher ID.
     fn must_leave(&self, node: NodeId, duration: Micros, now: Micros) -> bool {
         let mine = self.cut_peers(node, duration, now);
         mine.iter()
@@ -59,8 +62,8 @@ impl Connectivity {
 }
 
 impl Lease {
-    /// Members that this node has not heard for [`SILENT`]. The driver makes sure that a working link carries a message
-    /// every second.
+    /// Returns the members, other than the leader, that have been silent for [`SILENT`]. A healthy link carries a
+    /// message at least once a second.
     pub(super) fn links_down(&self, now: Micros) -> BTreeSet<NodeId> {
         let unheard = self.silence(now).into_iter().filter(|(_, silence)| *silence > SILENT);
         unheard
@@ -70,7 +73,8 @@ impl Lease {
             .collect()
     }
 
-    /// Records the unreachable members that a lease request names. Returns whether its sender still gets grants.
+    /// Records the broken links reported in a lease request, and returns whether the sender is still eligible for
+    /// grants.
     pub(super) fn update_connectivity(&mut self, from: NodeId, request: &LeaseRequest, now: Micros) -> bool {
         let leader = self.me;
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {

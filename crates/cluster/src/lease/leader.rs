@@ -1,4 +1,7 @@
-//! Leader: grants leases, declares members dead, and computes the end of its own lease.
+//! The leader's side of the lease protocol: issuing grants, declaring members dead and maintaining the group lease.
+//!
+//! **Invariants:** a grant never outlasts the leader's own lease, and a member is declared dead only once its last
+//! grant has expired or its death is proven.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,31 +10,33 @@ use super::lease::Periodic;
 use super::{Bug, Effect, Grant, Lease, LeaseRequest, Message, Micros, NEVER, ServerId};
 use crate::NodeId;
 
-/// Limit for the unconfirmed grants of one member: 16 s of them. The leader stops granting after 2 s without a
-/// confirmation.
+/// Maximum number of unconfirmed grants tracked per member. This covers 16 s, whereas the leader stops granting after 2
+/// s without a confirmation.
 const MAX_UNCONFIRMED: usize = 32;
 
-/// State of this node as the leader of one term.
+/// Leader state for one term.
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) term: u64,
     pub(super) began: Micros,
-    /// End of the group's lease. Once it has passed, only the database can extend it.
+    /// Expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) deadline: Micros,
+    /// Expiry of the lease as last renewed in the database, excluding extensions during an outage.
     pub(super) database_until: Micros,
-    /// Servers whose address refused a connection, and when the attempt began.
+    /// Start time of the latest refused connection attempt to each server.
     pub(super) refused_at: BTreeMap<ServerId, Micros>,
     pub(super) connectivity: Connectivity,
     granted: BTreeMap<NodeId, MemberGrants>,
     marked_dead: BTreeSet<NodeId>,
     renew: Periodic,
-    /// Current series of renewals without a gap: its start, and the start of the last renewal.
+    /// The current unbroken series of renewals, as (start of series, start of latest renewal).
     renewing: Option<(Micros, Micros)>,
 }
 
 impl Leadership {
-    /// Records a renewal that began at `sent`. Returns whether the series without a gap has lasted for `duration`. Then
-    /// a takeover that a database failover forgot is fenced, and no other takeover can have come between two renewals.
+    /// Records a renewal that began at `sent`, and returns whether renewals have been unbroken for `duration`. If so,
+    /// any group whose takeover was lost in a database failover is fenced by now, and no other takeover can have
+    /// slipped between two renewals.
     pub(super) fn record_renewal(&mut self, sent: Micros, now: Micros, gap: Micros, duration: Micros) -> bool {
         let (since, last) = match self.renewing {
             Some((since, last)) if now - last <= gap => (since, last.max(sent)),
@@ -42,14 +47,18 @@ impl Leadership {
     }
 }
 
-/// Grants given to one member.
+/// Tracks the grants issued to one member.
 #[derive(Debug)]
 struct MemberGrants {
     joined: Micros,
+    /// Issue time of the latest grant with a nonzero duration.
     given: Micros,
+    /// Issue time of the latest grant that the member has confirmed.
     confirmed: Micros,
+    /// Number and issue time of each grant awaiting confirmation.
     unconfirmed: VecDeque<(u64, Micros)>,
-    /// Confirmed grants by number, to date a renewal that a member did for the leader.
+    /// Number and issue time of recently confirmed grants, used to date renewals that the member performs for the
+    /// leader.
     confirmed_grants: VecDeque<(u64, Micros)>,
 }
 
@@ -71,7 +80,7 @@ impl MemberGrants {
         self.unconfirmed.push_back((number, now));
     }
 
-    /// Only the grant that arrived is confirmed; an earlier one may have been lost.
+    /// Confirms a single grant. Confirmations are not cumulative, because earlier grants may have been lost.
     fn confirm(&mut self, newest_grant: u64) {
         let Some((_, at)) = self
             .unconfirmed
@@ -107,7 +116,7 @@ impl Lease {
         self.leadership = Some(Leadership {
             term: self.term().unwrap_or_default(),
             began: now,
-            // Grants of the previous leader stay valid.
+            // A grant from the previous leader remains valid.
             deadline: inherited.max(database_until),
             database_until,
             refused_at: BTreeMap::new(),
@@ -128,7 +137,7 @@ impl Lease {
         }
     }
 
-    /// New members count as granted now: another leader may have given them a grant.
+    /// Starts tracking new members as if they had just received a grant, since a previous leader may have issued one.
     pub(super) fn track_new_members(&mut self, now: Micros) {
         let joining_confirms = self.has_bug(Bug::Joining);
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
@@ -149,7 +158,10 @@ impl Lease {
 
     pub(super) fn on_lease_request(&mut self, from: NodeId, request: &LeaseRequest, now: Micros) {
         self.on_heard(from, now);
-        let Some(group) = self.group().filter(|_| self.leadership.is_some()) else {
+        if self.leadership.is_none() {
+        return;
+        }
+        let Some(group) = self.group() else {
             return;
         };
         if !self.members().contains_key(&from) {
@@ -158,6 +170,7 @@ impl Lease {
             }
             return;
         }
+
         let is_connected = self.update_connectivity(from, request, now);
         let renewed_after = self.confirm(from, request);
         if let Some(at) = renewed_after {
@@ -168,15 +181,16 @@ impl Lease {
         }
     }
 
-    /// Records the confirmed grant. If the member renewed the row for this leader, returns a time that was certainly
-    /// before that renewal.
+    /// Records a grant confirmation. If the member has renewed the row on this leader's behalf, returns a lower bound
+    /// on the time of that renewal.
     fn confirm(&mut self, from: NodeId, request: &LeaseRequest) -> Option<Micros> {
         let granted = self.leadership.as_mut()?.granted.get_mut(&from)?;
         granted.confirm(request.newest_grant);
         granted.given_at(request.renewed_after)
     }
 
-    /// A member whose requests arrive but that confirms no grant gets no more grants, so that it can be declared dead.
+    /// Returns whether a member is eligible for a grant. One that keeps requesting but never confirms is cut off, so
+    /// that it can eventually be declared dead.
     fn may_grant(&self, to: NodeId, now: Micros) -> bool {
         let Some(leadership) = &self.leadership else {
             return false;
@@ -203,7 +217,7 @@ impl Lease {
         let Some(granted) = leadership.granted.get_mut(&to) else {
             return;
         };
-        // The first grants of a new leader have no duration while it has none to give; they only collect confirmations.
+        // A new leader without a lease issues zero-length grants, which serve only to collect confirmations.
         granted.record(number, now);
         if lasts > 0 {
             granted.given = now;
@@ -268,6 +282,7 @@ impl Lease {
         dead.map(|(node, _)| *node).collect()
     }
 
+    /// Returns the time until which the last quorum acknowledgment allows this leader to act.
     pub(super) fn quorum_until(&self) -> Micros {
         self.view
             .as_ref()
@@ -284,7 +299,7 @@ impl Lease {
         }
     }
 
-    /// Returns the end of the group's lease. Once it has passed, only the database can extend it.
+    /// Returns the expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) fn group_until(&self, leadership: &Leadership, now: Micros) -> Micros {
         let deadline = leadership.deadline.max(leadership.database_until);
         if now < deadline || self.has_bug(Bug::Lapsed) {
@@ -316,7 +331,8 @@ impl Lease {
             .min(limit)
     }
 
-    /// Returns the last time at which it was certain that no process on this server could take over soon.
+    /// Returns the latest time at which `server` was known to be in no position to take over, because it held a
+    /// confirmed grant or refused a connection.
     fn last_certain_at(&self, leadership: &Leadership, server: ServerId, now: Micros) -> Micros {
         let proven = match leadership.refused_at.get(&server) {
             Some(_) if self.has_bug(Bug::Fresh) => now,

@@ -1,4 +1,4 @@
-//! Lease of one node id: its state, its inputs, and the time until which it may act.
+//! The `Lease` state machine, which tracks how long one incarnation may act.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,14 @@ use super::proof::Proofs;
 use super::{Bug, Effect, Message, Micros, NEVER, Peer, RaftView, ServerId, Settings};
 use crate::{Group, NodeId};
 
-/// Limit for the servers of a cluster. One Raft group carries them all, and more would not share one database sensibly.
+/// Maximum cluster size. All nodes share one Raft group and one database, which is impractical beyond this.
 pub const MAX_SERVERS: usize = 64;
 
-/// Limit for waiting effects. The caller takes them after every input; a later tick repeats what was dropped.
+/// Maximum number of queued effects. The caller drains them after every input, and a later tick re-emits any that were
+/// dropped.
 pub const MAX_EFFECTS: usize = 8 * MAX_SERVERS;
 
-/// Decides for one node id whether it may act, and what must be done to keep or get a lease.
+/// Decides whether an incarnation may act, and what it must do to acquire or keep a lease.
 #[derive(Debug)]
 pub struct Lease {
     pub(super) me: NodeId,
@@ -27,9 +28,9 @@ pub struct Lease {
     pub(super) leadership: Option<Leadership>,
     pub(super) watch: RowWatch,
     pub(super) proofs: Proofs,
-    /// Time from which every group certainly knows this server.
+    /// Until this time, a group running without the database might be unaware of this server.
     pub(super) unknown_until: Micros,
-    /// Only for the founder of a group: end of the lease that the takeover itself gave the group.
+    /// Expiry of the initial group lease obtained by the takeover. Set only on the group's founder.
     pub(super) founded_until: Micros,
     founded: Option<Group>,
     has_left: bool,
@@ -38,8 +39,10 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Creates the lease of a process that belongs to no group. `registered_for` is the time since its server was
-    /// registered, by the database's clock. A group that lost the database earlier does not know this server.
+    /// Creates the state for a process that belongs to no group.
+    ///
+    /// `registered_for` is the age of this server's registration, by the database clock. A group that has been without
+    /// the database for longer is unaware of this server.
     #[must_use]
     pub fn new(me: NodeId, server: ServerId, registered_for: Micros, settings: Settings, now: Micros) -> Self {
         let unknown_for = (settings.database_away + settings.database_away / 10 - registered_for).max(0);
@@ -62,8 +65,8 @@ impl Lease {
         }
     }
 
-    /// Creates the lease for the next node id of the same process, after [`Effect::Leave`]. It keeps the times that a
-    /// takeover has to wait for.
+    /// Creates the state for this process's next incarnation after [`Effect::Leave`], carrying over the waiting periods
+    /// for a takeover.
     #[must_use]
     pub fn next_incarnation(&self, me: NodeId, now: Micros) -> Self {
         let mut next = Self::new(me, self.server, 0, self.settings.clone(), now);
@@ -75,11 +78,11 @@ impl Lease {
         next
     }
 
-    /// Creates the lease for node id `me` after a committed takeover that was requested at `sent`.
+    /// Creates the state for the new incarnation `me` after a committed takeover that was requested at `sent`.
     ///
-    /// Returns `None` if this node is active again, or if the answer took so long that this node may have reported itself
-    /// idle. Then the new group stays empty and its lease expires. The last member of a group, which continues alone,
-    /// may act all the time.
+    /// Returns `None` if this node has become active again, unless it is its group's sole survivor, which may stay
+    /// active throughout. Also returns `None` if the result is so late that this node may have reported itself idle
+    /// since. The new group then stays empty and its lease expires.
     #[must_use]
     pub fn after_takeover(&self, me: NodeId, group: Group, sent: Micros, now: Micros) -> Option<Self> {
         if self.is_active(now) && !self.is_last() || now - sent > TAKEOVER_TIMEOUT {
@@ -91,26 +94,26 @@ impl Lease {
         Some(next)
     }
 
-    /// This node's id.
+    /// Returns this incarnation's node ID.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// Server that the node runs on.
+    /// Returns the server ID, which is stable across incarnations.
     #[must_use]
     pub fn server(&self) -> ServerId {
         self.server
     }
 
-    /// Group that the node belongs to, whether it may act or not.
+    /// Returns the group that this node belongs to, even if the node is fenced.
     #[must_use]
     pub fn group(&self) -> Option<Group> {
         self.view.as_ref().map(|view| view.group).or(self.founded)
     }
 
-    /// Time until which this node may act, by its own clock; [`NEVER`] if it may not act. This is the fence: at or
-    /// after this time nothing may be done for a client.
+    /// Returns the fence deadline on the local clock, or [`NEVER`] if this node has no lease. Clients must not be
+    /// served at or after this time.
     #[must_use]
     pub fn active_until(&self, now: Micros) -> Micros {
         if self.has_left || self.view.is_none() {
@@ -128,24 +131,24 @@ impl Lease {
         now < self.active_until(now)
     }
 
-    /// Returns `true` if this node id is finished. It then sends and does nothing more.
+    /// Returns `true` if this incarnation has ended, after which it emits no further effects.
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.has_left
     }
 
-    /// Takes the waiting effects, oldest first.
+    /// Drains the queued effects, oldest first.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// Handles a read of the server registry. Servers beyond [`MAX_SERVERS`] are ignored, and the group may then never
-    /// act without the database.
+    /// Handles a read of the server registry. If there are more than [`MAX_SERVERS`], the excess is ignored and the
+    /// group may not act without the database.
     pub fn on_servers(&mut self, registered: impl IntoIterator<Item = ServerId>) {
         self.servers = registered.into_iter().take(MAX_SERVERS + 1).collect();
     }
 
-    /// Handles a change of the Raft state, or an acknowledged round. On the leader, call it at least before every tick.
+    /// Handles a Raft state change or an acknowledged heartbeat round. The leader must call this before every tick.
     pub fn on_raft(&mut self, view: RaftView, now: Micros) {
         if self.has_left || self.group().is_some_and(|group| group != view.group) {
             return;
@@ -153,6 +156,7 @@ impl Lease {
         if self.leadership.is_some() {
             self.store_deadline(now);
         }
+
         let is_mine = view.leader == Some(self.me);
         let led_term = self.leadership.as_ref().map(|leadership| leadership.term);
         let known = self.view.replace(view);
@@ -162,9 +166,9 @@ impl Lease {
             (_, true) => self.become_leader(now),
             (Some(_), false) => {
                 self.leadership = None;
-                // Its own lease ends with its leadership.
+                // A former leader must obtain a new grant.
                 self.membership.lease = NEVER;
-                // It had a group as long as a quorum answered. A leader hears of no other one.
+                // A leader receives no heartbeats, so its last quorum round counts as its last contact with the group.
                 let quorum_round = known.as_ref().map_or(NEVER, |known| known.quorum_round);
                 self.membership.group_seen = self.membership.group_seen.max(quorum_round);
             }
@@ -201,7 +205,7 @@ impl Lease {
         }
     }
 
-    /// Does periodic work. Call it about every 50 ms.
+    /// Advances the timers. Should be called about every 50 ms.
     pub fn tick(&mut self, now: Micros) {
         if self.has_left {
             return;
@@ -210,7 +214,7 @@ impl Lease {
         if self.is_lost(now) {
             return self.leave();
         }
-        // A node without a group only follows the others, so it reads half as often.
+        // A node without a group is only observing, so it reads half as often.
         let factor = if self.view.is_some() { 1 } else { 2 };
         if self
             .watch
@@ -229,6 +233,7 @@ impl Lease {
                 self.emit(Effect::Probe(server));
             }
         }
+
         if self.view.is_none() {
             return;
         }
@@ -239,7 +244,7 @@ impl Lease {
         }
     }
 
-    /// Time since each other member was last heard by this node, for the console.
+    /// Returns the time since this node last heard from each of the other members.
     #[must_use]
     pub fn silence(&self, now: Micros) -> BTreeMap<NodeId, Micros> {
         let others = self.members().keys().filter(|node| **node != self.me);
@@ -248,13 +253,13 @@ impl Lease {
             .collect()
     }
 
-    /// Returns `true` if this node has a proof that a node is dead.
+    /// Returns `true` if a probe from this node has proven `node` dead.
     #[must_use]
     pub fn is_proven_dead(&self, node: NodeId) -> bool {
         self.proofs.is_dead(node)
     }
 
-    /// Switches a rule off.
+    /// Injects a rule violation, for testing.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: Bug) {
         self.bugs.insert(bug);
@@ -301,7 +306,7 @@ impl Lease {
             .collect()
     }
 
-    /// Part of the group's lease that its holder uses.
+    /// Returns the group lease duration minus the margin for clock drift.
     pub(super) fn usable_group_lease(&self) -> Micros {
         self.settings.group_lease - self.settings.group_lease_margin
     }
@@ -312,7 +317,8 @@ impl Lease {
         self.leadership.is_none() && others.all(|(node, _)| self.proofs.is_dead(*node))
     }
 
-    /// Applies a deadline that passed while the process was paused, before later input is handled.
+    /// Brings the leader's deadline up to date. Must run before handling input, in case the lease expired while the
+    /// process was paused.
     pub(super) fn refresh_deadline(&mut self, now: Micros) {
         if self.leadership.is_some() {
             self.store_deadline(now);
@@ -327,7 +333,7 @@ impl Lease {
         }
     }
 
-    /// Treats new members as heard now: no earlier probe proves anything about them.
+    /// Marks new members as just heard from, so that earlier probes cannot prove them dead.
     fn track_new_peers(&mut self, known: Option<&RaftView>, now: Micros) {
         if known.is_none() {
             self.membership.group_seen = now;

@@ -1,4 +1,6 @@
-//! Member: requests leases, and looks for a group while it has none.
+//! The member's side of the lease protocol: requesting grants, and looking for a group while it has none.
+//!
+//! **Invariant:** a grant is measured from when its request was sent, so a delayed reply can never extend it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,30 +8,33 @@ use super::lease::Periodic;
 use super::{Bug, Effect, Grant, Lease, LeaseRequest, MAX_SERVERS, Message, Micros, NEVER, SECOND, ServerId};
 use crate::NodeId;
 
-/// Limit for remembered requests and grants: more than 15 s of them, while a lease lasts 3.2 s.
+/// Number of recent requests and grants to keep. Covers more than 15 s, far longer than a 3.2 s lease.
 const MAX_REMEMBERED: usize = 32;
 
-/// Timeout for a takeover. A later answer is ignored, whatever the row says.
+/// Timeout for a takeover. A later result is ignored even if the takeover was committed.
 pub(super) const TAKEOVER_TIMEOUT: Micros = 4 * SECOND;
 
-/// Period in which a server certainly belonged to no group. A node that has joined a group never reports idle again.
+/// An interval during which a server is known to have belonged to no group. Two reports from the same node cover the
+/// time between them, because a node never reports idle again after joining.
 #[derive(Debug, Clone)]
 struct Idle {
-    /// Node that reported idle; `None`: the address refused, so no process runs there.
+    /// The node that reported idle, or `None` if a refused connection showed that no process is running.
     node: Option<NodeId>,
     first: Micros,
     last: Micros,
 }
 
-/// State of this node as a member.
+/// Member-side lease state.
 #[derive(Debug, Clone)]
 pub(super) struct Membership {
+    /// Expiry of this member's lease.
     pub(super) lease: Micros,
-    /// Number of the newest grant of the current leader.
+    /// Number of the latest grant from the current leader.
     pub(super) newest_grant: u64,
     pub(super) last_grant_received: Micros,
-    /// Time at which another node last reported that it may act.
+    /// Last time a peer reported itself active.
     pub(super) active_seen_at: Micros,
+    /// Last contact with this node's group.
     pub(super) group_seen: Micros,
     pub(super) ping: Periodic,
     /// Idle periods of other servers.
@@ -37,8 +42,11 @@ pub(super) struct Membership {
     /// Time of this process's last takeover attempt.
     pub(super) takeover_tried_at: Micros,
     number: u64,
+    /// Number and send time of each outstanding request.
     requests: VecDeque<(u64, Micros)>,
+    /// Number and arrival time of each recent grant.
     grants: VecDeque<(u64, Micros)>,
+    /// The latest grant received before this member last renewed the row for the leader.
     renewed_after: u64,
     request: Periodic,
     join: Periodic,
@@ -46,7 +54,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// State of a process that has just started. It waits as if it had just had a grant.
+    /// Returns the initial state. A new process delays takeovers as if it had just received a grant.
     pub(super) fn started(now: Micros) -> Self {
         Self {
             lease: NEVER,
@@ -74,13 +82,16 @@ impl Membership {
         next
     }
 
-    /// Records that no process ran on a server at `at`.
+    /// Records that no process was running on `server` at the given time.
     pub(super) fn record_no_process(&mut self, server: ServerId, at: Micros) {
         self.update_idle(server, None, at, at);
     }
 
-    /// Records that a node belonged to no group when it was asked at `asked_at`. However late the answer arrives, the
-    /// node may have taken over after that time. And it proves nothing about an earlier node on the same server.
+    /// Records an idle reply to a ping sent at `asked_at`.
+    ///
+    /// The reply extends the idle interval only to `asked_at`, since the node may have taken over while it was in
+    /// transit. A new interval starts only at `now`, since the reply says nothing about the server's earlier
+    /// incarnations.
     pub(super) fn record_idle(&mut self, server: ServerId, node: NodeId, asked_at: Micros, now: Micros) {
         self.update_idle(server, Some(node), now, asked_at);
     }
@@ -105,7 +116,7 @@ impl Membership {
         self.number
     }
 
-    /// Number of the newest grant that had arrived by `at`.
+    /// Returns the number of the latest grant received by `at`, or 0 if there is none.
     fn newest_grant_at(&self, at: Micros) -> u64 {
         self.grants
             .iter()
@@ -123,7 +134,7 @@ fn remember(list: &mut VecDeque<(u64, Micros)>, entry: (u64, Micros)) {
 }
 
 impl Lease {
-    /// Records a sign of life: a heartbeat, an answer, any message.
+    /// Records that a message of any kind has been received from a peer.
     pub fn on_heard(&mut self, from: NodeId, now: Micros) {
         self.proofs.record_alive(from, now);
         if self.leader() == Some(from) {
@@ -147,6 +158,7 @@ impl Lease {
         let Some((number, sent)) = self.membership.requests.remove(position) else {
             return;
         };
+
         let counted_from = if self.has_bug(Bug::Sending) { now } else { sent };
         let membership = &mut self.membership;
         membership.newest_grant = membership.newest_grant.max(number);
@@ -163,9 +175,9 @@ impl Lease {
         let leader = self.leader();
         match self.group() {
             Some(group) if self.is_active(now) => self.send(from, Message::Pong { group, leader }),
-            // It may get its lease back at any moment.
+            // A fenced member is not idle, because it may regain its lease at any moment.
             Some(_) => {}
-            // Not within 4 s of a takeover attempt: it may have succeeded, and the answer is still on its way.
+            // Stay silent for 4 s after a takeover attempt, which may have succeeded without our knowing yet.
             None if now - self.membership.takeover_tried_at > TAKEOVER_TIMEOUT => {
                 let server = self.server;
                 self.send(from, Message::Idle { server, asked_at });
@@ -174,8 +186,9 @@ impl Lease {
         }
     }
 
-    /// Returns `true` if all other registered servers were idle at the same time, a moment ago, after this node first
-    /// saw the group in the row. From then on a node can act only by taking over, and the row would show that.
+    /// Returns `true` if all other registered servers were recently idle at the same instant, after this node first saw
+    /// the row's current group. From that point, a node can become active only through a takeover, which the row would
+    /// show.
     pub(super) fn all_others_idle(&self, now: Micros) -> bool {
         let (mut from, mut until) = (self.watch.group_seen_at(), Micros::MAX);
         for server in self.others() {
@@ -188,8 +201,8 @@ impl Lease {
                 return false;
             };
             from = from.max(idle.first);
-            // A server without a process cannot have been granted anything since. A node that answered is certain only
-            // up to its last report.
+            // A server with no process cannot have received a grant since. A running node is known to be idle only up
+            // to its last report.
             until = until.min(idle.node.map_or(Micros::MAX, |_| idle.last));
         }
         self.servers.len() <= MAX_SERVERS && from <= until && from < Micros::MAX
@@ -221,11 +234,14 @@ impl Lease {
         self.renew_for_leader(now);
     }
 
-    /// Renews the row for a leader that cannot reach the database while this member can. A leader that sends no grants
-    /// is not helped: its lease must expire.
+    /// Renews the group lease on behalf of a leader that cannot reach the database. Does nothing if the leader has
+    /// stopped issuing grants, so that its lease expires.
     fn renew_for_leader(&mut self, now: Micros) {
         let pause = self.settings.renew_interval;
-        let Some(group) = self.group().filter(|_| self.is_active(now)) else {
+        if !self.is_active(now) {
+        return;
+        }
+        let Some(group) = self.group() else {
             return;
         };
         let is_granting = now - self.membership.last_grant_received <= 2 * self.settings.request_interval;
@@ -252,7 +268,7 @@ mod tests {
     use crate::lease::{Departed, Lease, Micros, NEVER, RaftView, SECOND, ServerId, Settings};
     use crate::{Group, NodeId};
 
-    /// State of a group in which this node leads, or the other one.
+    /// Returns a view of a two-node group with the given leader.
     fn led_by(leader: u64, quorum_round: Micros) -> RaftView {
         RaftView {
             group: Group { epoch: 1, id: 1 },
@@ -276,7 +292,7 @@ mod tests {
         lease.on_raft(led_by(2, NEVER), end);
         for (now, has_left) in [(end, false), (end + leave_after, false), (end + leave_after + 1, true)] {
             lease.tick(now);
-            assert_eq!(lease.has_left(), has_left, "{} µs after it led", now - end);
+            assert_eq!(lease.has_left(), has_left, "{} µs after losing leadership", now - end);
         }
     }
 }

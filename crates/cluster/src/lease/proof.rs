@@ -1,5 +1,5 @@
-//! Proof of death: a connection attempt that began after the last sign of life, and was refused or answered by a later
-//! node id.
+//! Proofs of death. A node is proven dead by a connection attempt that began after it was last heard from, and that was
+//! either refused or reached a node with a higher ID.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::lease::Periodic;
 use super::{Bug, Effect, Lease, Micros, NEVER, ProbeResult, ServerId};
 use crate::NodeId;
 
-/// Last signs of life, and nodes that are proven dead. Holds only members of the group and of the row.
+/// Liveness evidence for nodes that are group members or listed in the cluster row.
 #[derive(Debug, Default)]
 pub(super) struct Proofs {
     pub(super) probe: Periodic,
@@ -35,12 +35,13 @@ impl Proofs {
 }
 
 impl Lease {
-    /// Handles the result of [`Effect::Probe`], which began at `began`.
+    /// Handles the result of an [`Effect::Probe`] that started at `began`.
     pub fn on_probe_result(&mut self, server: ServerId, answer: ProbeResult, began: Micros, now: Micros) {
         if !self.settings.trust_refused || self.has_left() {
             return;
         }
         self.refresh_deadline(now);
+
         let known: Vec<_> = self
             .members()
             .iter()
@@ -50,7 +51,7 @@ impl Lease {
         let mut is_new = false;
         for (node, at) in known {
             let heard_at = *self.proofs.last_heard.entry(node).or_insert(now);
-            // An earlier node there may have taken over and become the later one, without knowing it yet.
+            // A lower ID proves nothing: that process may have taken over under the higher ID without knowing it yet.
             let is_later = match answer {
                 ProbeResult::Refused => true,
                 ProbeResult::Alive(answering) => answering > node,
@@ -59,20 +60,21 @@ impl Lease {
                 is_new |= self.proofs.dead.insert(node, began).is_none();
             }
         }
+
         if let ProbeResult::Alive(node) = answer
             && self.proofs.last_heard.contains_key(&node)
         {
             self.proofs.record_alive(node, now);
         }
         if is_new && self.leadership.is_none() {
-            // The dead node may have been the last one that could confirm the group.
+            // This node may now be the sole survivor, so check whether it can take over.
             self.emit(Effect::ReadRow);
         }
         if answer == ProbeResult::Refused && self.servers.contains(&server) {
-            // No process runs at this address, so none can act there.
+            // A server with no running process counts as idle.
             self.membership.record_no_process(server, began);
         }
-        // Another process at the address could take over; only a refusal proves that none runs there.
+        // A replacement process could take over, so only a refused connection shows that the server is harmless.
         if let (ProbeResult::Refused, Some(leadership)) = (answer, &mut self.leadership) {
             let proven = leadership.refused_at.entry(server).or_insert(NEVER);
             *proven = (*proven).max(began);

@@ -1,57 +1,58 @@
-//! Durations of the lease rules.
+//! Timing parameters for the lease protocol.
 
 use super::Micros;
 
 /// One second in [`Micros`].
 pub const SECOND: Micros = 1_000_000;
 
-/// Durations of the lease rules, in microseconds. The simulation proves the defaults. Conditions between them are noted
-/// at the fields.
+/// Timing parameters for the lease protocol, in microseconds. The defaults are validated by the simulation. Constraints
+/// between values are documented on the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// Duration of a grant, counted from sending the request.
+    /// Duration of a grant, measured from when the request was sent.
     pub member_lease: Micros,
-    /// Time after the last given grant until a silent member is declared dead. Longer than `member_lease` by more than
-    /// clocks can differ, shorter than `grant_wait`.
+    /// Time from a silent member's last issued grant until it is declared dead. Must exceed `member_lease` by more than
+    /// the possible clock drift, and be less than `grant_wait`.
     pub dead_after: Micros,
-    /// Time without a confirmation after which a member gets no more grants. Together with `dead_after` less than 6 s,
-    /// the limit for noticing a silent member.
+    /// A member that confirms no grant for this long stops receiving them. The sum with `dead_after` must stay below
+    /// the 6 s failure detection target.
     pub confirm_within: Micros,
-    /// Duration of the group's lease in the row after a renewal.
+    /// Duration of the group lease after each renewal.
     pub group_lease: Micros,
-    /// Part of the group's lease that its holder does not use: 2 % of `group_lease`. Its clock may be slow while the
-    /// database's clock is fast.
+    /// Part of `group_lease` (2%) that the holder leaves unused, in case its clock runs slow and the database's runs
+    /// fast.
     pub group_lease_margin: Micros,
-    /// Interval between renewals.
+    /// Interval between group lease renewals.
     pub renew_interval: Micros,
-    /// Time for which a node must see the row unchanged before it takes over.
+    /// Time for which a node must see the row unchanged before taking over.
     pub watch_time: Micros,
-    /// Time that a node waits after its last grant, or after its start, before it takes over.
+    /// Minimum time between a node's last grant (or its start) and a takeover.
     pub grant_wait: Micros,
     /// Interval between lease requests.
     pub request_interval: Micros,
-    /// Interval between reads of the row by a member. A node without a group reads half as often.
+    /// Interval at which members read the cluster row. A node without a group reads half as often.
     pub read_interval: Micros,
-    /// Longest time between two reads without a gap. In a longer one a takeover may have happened that a database
-    /// failover then forgot.
+    /// Maximum gap within an unbroken series of reads. A longer one could hide a takeover that was lost in a database
+    /// failover.
     pub read_gap: Micros,
-    /// Longest time between two renewals without a gap. A longer one leaves room for a takeover. Shorter than
-    /// `watch_time` by more than clocks can differ.
+    /// Maximum gap within an unbroken series of renewals. A longer one leaves room for a takeover. Must be less than
+    /// `watch_time` by more than the possible clock drift.
     pub renewal_gap: Micros,
-    /// Interval between connection attempts that look for a proof of death.
+    /// Interval between probes for a proof of death.
     pub probe_interval: Micros,
-    /// Interval between pings to all other servers, while fenced.
+    /// Interval at which a fenced node pings all registered servers.
     pub ping_interval: Micros,
-    /// Time that a node waits before it takes over, after another node reported that it may act.
+    /// Minimum time between a peer reporting itself active and a takeover.
     pub quiet_time: Micros,
     /// Time without contact after which a fenced member leaves its group.
     pub leave_after: Micros,
-    /// Time for which two members may be unable to reach each other, before one of them gets no more grants. Together
-    /// with `dead_after` less than 6 s, the limit for noticing a silent member.
+    /// Time for which two members may be disconnected before one stops receiving grants. The sum with `dead_after` must
+    /// stay below the 6 s failure detection target.
     pub pair_cut_after: Micros,
-    /// Longest time that a group may act without the database.
+    /// Maximum time a group may stay active without the database.
     pub database_away: Micros,
-    /// `true` if a refused connection proves death. `false` where firewalls refuse connections for absent hosts.
+    /// Whether a refused connection counts as proof of death. Must be `false` if a firewall refuses connections on
+    /// behalf of unreachable machines.
     pub trust_refused: bool,
 }
 

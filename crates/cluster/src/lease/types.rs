@@ -1,4 +1,4 @@
-//! Inputs and outputs of a lease: messages, the cluster row, the Raft state, effects.
+//! Inputs and outputs of the lease state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,89 +6,88 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Group, NodeId};
 
-/// Time in microseconds on the process's own monotonic clock, or a duration. Never compared between processes.
+/// A duration, or an instant on the process's monotonic clock, in microseconds. Instants from different processes are
+/// never compared.
 pub type Micros = i64;
 
-/// A time before every other time.
+/// An instant in the distant past, with enough headroom to avoid overflow in arithmetic.
 pub const NEVER: Micros = i64::MIN / 4;
 
-/// Id of a registered server. It stays the same while processes on the server, each with its own [`NodeId`], start and
-/// end.
+/// Identifies a registered server (an installation). Unlike a [`NodeId`], it is stable across restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServerId(pub u64);
 
-/// Lease messages between nodes.
+/// A lease protocol message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// Request of a member to its leader for a lease.
+    /// Sent by a member to request a grant from the leader.
     Request(LeaseRequest),
-    /// The leader's answer to a request.
+    /// The leader's response to a request.
     Grant(Grant),
-    /// Request of a fenced node to all servers. Nodes that may act answer it.
+    /// Broadcast by a fenced node to find out which servers are active or idle.
     Ping {
-        /// Time of sending, by the sender's clock.
+        /// Send time, by the sender's clock.
         at: Micros,
     },
-    /// Answer of a node that may act.
+    /// An active node's reply to a ping.
     Pong {
-        /// Group of the sender.
+        /// The sender's group.
         group: Group,
-        /// Leader of the group, if the sender knows one.
+        /// That group's leader, if known.
         leader: Option<NodeId>,
     },
-    /// Request of a node without a group to a leader, to be admitted.
+    /// Sent to a leader by a node without a group, to request admission.
     Join {
-        /// Server of the sender.
+        /// The server that the sender runs on.
         server: ServerId,
     },
-    /// Notice that the receiver was declared dead in this group. It must continue with a new node id.
+    /// Informs the recipient that it has been declared dead and needs a new node ID.
     Gone {
-        /// Group that no longer contains the receiver.
+        /// The group that removed the recipient.
         group: Group,
     },
-    /// Answer of a node that may not act and belongs to no group in which it could.
+    /// Reply to a ping from a node that belongs to no group and therefore cannot act.
     Idle {
-        /// Server of the sender.
+        /// The server that the sender runs on.
         server: ServerId,
-        /// Time of the ping that is answered, by the receiver's clock. The statement was true at some time after that,
-        /// however late the answer arrives.
+        /// The ping's timestamp, echoed back. The sender was idle at some point after this, however long the reply is
+        /// delayed.
         asked_at: Micros,
     },
 }
 
-/// Request of a member for a lease.
+/// A member's request for a grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
-    /// Number of the request; grows for each node id.
+    /// Sequence number, increasing within each incarnation.
     pub number: u64,
-    /// Number of the newest grant that arrived; 0 for none.
+    /// Confirms the latest grant received, or 0 if there is none.
     pub newest_grant: u64,
-    /// Number of a grant that had arrived before this member renewed the row for its leader; 0 for none.
+    /// A grant received before this member renewed the row on the leader's behalf, or 0 if it has not done so.
     pub renewed_after: u64,
     /// Members that the sender cannot reach. The leader reads at most [`super::MAX_SERVERS`] of them.
     pub links_down: BTreeSet<NodeId>,
 }
 
-/// A leader's answer to a [`LeaseRequest`].
+/// The leader's response to a [`LeaseRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// Group that the lease is valid in.
+    /// The group in which the grant is valid.
     pub group: Group,
-    /// Number of the request.
+    /// Sequence number of the request being granted.
     pub number: u64,
-    /// Duration of the lease, counted from sending the request. 0 only collects a confirmation.
+    /// Lease duration, measured from when the request was sent. A zero-length grant only solicits a confirmation.
     pub lasts: Micros,
-    /// Time since the row was last renewed. With it, the limit for acting without the database survives a change of
-    /// leader.
+    /// Time since the row was last renewed. Lets the database outage limit survive a change of leader.
     pub database_away: Micros,
 }
 
-/// Content of the row in table `cluster`.
+/// The single row of the `cluster` table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// Current group; `None` before the first one.
+    /// The current group, or `None` if there has never been one.
     pub group: Option<Group>,
-    /// Number of renewals and takeovers.
+    /// Incremented by every renewal and takeover.
     pub lease_seq: u64,
     /// `true` if `lease_until` has passed, by the database's clock.
     pub is_expired: bool,
@@ -98,7 +97,7 @@ pub struct Row {
     pub members: BTreeMap<NodeId, ServerId>,
 }
 
-/// Reason that allows a takeover.
+/// Justification for a takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TakeoverReason {
     /// The lease has expired, and no other node can hold a valid grant.
@@ -109,7 +108,7 @@ pub enum TakeoverReason {
     Released,
 }
 
-/// Content of the row that a takeover requires to be unchanged.
+/// The version of the cluster row, against which a takeover performs its compare-and-swap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowKey {
     /// Group when the row was read.
@@ -123,20 +122,21 @@ pub struct RowKey {
 pub enum ProbeResult {
     /// The address refused the connection.
     Refused,
-    /// A process with this node id answered.
+    /// A process with this node ID responded.
     Alive(NodeId),
 }
 
-/// Former members. Part of the replicated state; passed to the lease in [`RaftView`].
+/// The set of former members. Part of the replicated state, and passed to the lease in [`RaftView`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departed {
     recent: BTreeSet<NodeId>,
+    /// All non-members with an ID below this count as departed.
     floor: u64,
 }
 
 impl Departed {
-    /// Limit for ids that are remembered one by one. Below the lowest of them every id that is no member counts as
-    /// departed. A node that joins very late then needs one more id.
+    /// Maximum number of IDs tracked individually. Older ones are folded into `floor`, so a node that tries to join
+    /// with a very old ID has to allocate a new one.
     const RECENT: usize = 256;
 
     /// Adds a node that was declared dead or left.
@@ -149,7 +149,7 @@ impl Departed {
         }
     }
 
-    /// Returns `true` if a node that is no member may never become one again.
+    /// Returns `true` if `node` is barred from joining. Meaningful only for non-members.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         node.0 < self.floor || self.recent.contains(&node)
@@ -159,41 +159,41 @@ impl Departed {
 /// State of this node's Raft instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftView {
-    /// Group of the Raft log.
+    /// The group that the Raft log belongs to.
     pub group: Group,
     /// Current term.
     pub term: u64,
-    /// Leader of the current term.
+    /// Leader of the current term, if known.
     pub leader: Option<NodeId>,
-    /// Newest member list in the log, committed or not.
+    /// The latest member list known to this node.
     pub members: BTreeMap<NodeId, ServerId>,
-    /// Newest voters; during a joint change those of both lists.
+    /// The latest voter set. During joint consensus, the union of both configurations.
     pub voters: BTreeSet<NodeId>,
-    /// On the leader: time at which it sent the newest round that a majority has acknowledged. During a joint change
-    /// both majorities must have done so.
+    /// On the leader, the send time of the latest round acknowledged by a quorum. Joint consensus requires a quorum in
+    /// both configurations.
     pub quorum_round: Micros,
-    /// Former members, as far as committed.
+    /// Former members whose removal has been committed.
     pub departed: Departed,
 }
 
-/// Receiver of a message.
+/// The recipient of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
-    /// Only the process with this node id.
+    /// A specific incarnation.
     Node(NodeId),
-    /// Whatever process runs on this server.
+    /// Whichever incarnation is running on this server.
     Server(ServerId),
 }
 
-/// Action that the caller must carry out. Every action may be lost or repeated without harm.
+/// An action for the caller to perform. Any effect can safely be lost or repeated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Send a message.
     Send(Peer, Message),
     /// Read the cluster row and the server registry. Report with `on_row` and `on_servers`.
     ReadRow,
-    /// Renew the lease if the row still has this group: `lease_seq + 1`, `lease_until = now + group_lease`. List and
-    /// unlist members in the same statement. Report with `on_renewed`.
+    /// If the row still belongs to this group, increment `lease_seq`, set `lease_until = now + group_lease` and update
+    /// the member list, all in one statement. Report with `on_renewed`.
     RenewRow {
         /// Group to renew.
         group: Group,
@@ -202,26 +202,26 @@ pub enum Effect {
         /// Former members to remove from the list.
         unlist: BTreeSet<NodeId>,
     },
-    /// List a new member if the row still has this group. Report with `on_listed`.
+    /// List a new member if the row still belongs to this group. Report with `on_listed`.
     ListMember(Group, NodeId, ServerId),
     /// Add the node to the Raft group, as a learner.
     AddMember(NodeId, ServerId),
     /// Remove a member from the Raft group. It counts as dead once this is committed.
     DeclareDead(NodeId),
-    /// Take over: write a new epoch, a new group id and a new node id, which is the only member. Only if the row is
+    /// Write a new epoch and group ID, with a newly allocated node ID as the only member, provided that the row is
     /// unchanged and the database confirms the reason. Report with [`super::Lease::after_takeover`].
     TakeOver {
-        /// Content that the row must still have.
+        /// The version that the row must still have.
         expected: RowKey,
         /// Condition that the database checks: the lease has expired ([`TakeoverReason::Expired`]), this member is
         /// listed, or the lease was released.
         reason: TakeoverReason,
-        /// Current time by the own clock. Passed back with the result.
+        /// Local time of the request, to be passed back with the result.
         asked_at: Micros,
     },
     /// Connect to the server's cluster port, to see whether its process is gone. Report with `on_probe_result`.
     Probe(ServerId),
-    /// This node id is finished. Shut down its Raft instance, take a new node id, and continue with
+    /// End this incarnation: shut down its Raft instance, allocate a new node ID and continue with
     /// [`super::Lease::next_incarnation`].
     Leave,
 }

@@ -1,8 +1,8 @@
-//! Certificates of the nodes, and the cluster's own certificate authority.
+//! Node certificates and the cluster's internal CA.
 //!
-//! There is an authority only if the servers have a common secret (`cluster.secret`). It is created once, and encrypted
-//! with that secret in the database. So not even somebody who can write to the database can join. Without a secret,
-//! every node signs its own certificate, and only its key counts.
+//! The CA exists only if `cluster.secret` is set. It is generated once and stored in the database encrypted with that
+//! secret, so write access to the database is not enough to join. Without a secret, certificates are self-signed and
+//! nodes are identified by their keys alone.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -22,42 +22,43 @@ use serde::{Deserialize, Serialize};
 use super::process_key::ProcessKey;
 use crate::NodeId;
 
-/// Name in every node's certificate, beside the name of the node itself.
+/// DNS name included in every node certificate, in addition to the node's own.
 pub(crate) const COMMON_NAME: &str = "node.hearth";
-/// Certificates are valid from this long ago, because the clocks of nodes may differ.
+/// Certificates are backdated by this much to tolerate clock skew.
 const NOT_BEFORE_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
-/// Lifetime of the authority. It lasts as long as the database: whoever knows the secret could create a new one anyway.
+/// The CA is meant to last as long as the database. Anyone who knows the secret could create a new one anyway.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(50 * 365 * 24 * 60 * 60);
-/// Iterations recommended by OWASP for PBKDF2 with HMAC-SHA-256. `cluster.secret` may be a phrase chosen by a person.
+/// OWASP's recommendation for PBKDF2-HMAC-SHA-256. `cluster.secret` may be a low-entropy passphrase.
 const PBKDF2_ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("not zero");
 const SALT_BYTES: usize = 16;
+// Format tags, stored in the first byte of an encoded CA.
 const PLAIN: u8 = 0;
 const SEALED: u8 = 1;
 
-/// Error of the certificate authority or a node's certificate.
+/// Errors from creating or loading the cluster CA or a node certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// A key or a certificate could not be created.
-    #[error("the cluster's certificate could not be created: {0}")]
+    #[error("failed to generate cluster certificate: {0}")]
     Making(#[from] rcgen::Error),
-    /// rustls does not accept the certificate.
-    #[error("the cluster's certificate cannot be used: {0}")]
+    /// rustls rejected the certificate.
+    #[error("unusable cluster certificate: {0}")]
     Using(#[from] rustls::Error),
-    /// The stored bytes are not a certificate authority.
-    #[error("the cluster's certificate authority in the database is invalid")]
+    /// The stored CA is malformed.
+    #[error("invalid cluster CA in the database")]
     NotAnAuthority,
-    /// The stored bytes are encrypted and no secret is set.
+    /// The stored CA is encrypted, but no secret is configured.
     #[error("the cluster's keys are encrypted; set `cluster.secret` to the same value as on the other nodes")]
     SecretMissing,
-    /// The secret is wrong, or the stored bytes were changed.
+    /// The secret is wrong, or the stored CA has been tampered with.
     #[error("`cluster.secret` does not decrypt the cluster's keys; it must be the same on every node")]
     SecretWrong,
-    /// The authority could not be encrypted, or there were no random bytes.
-    #[error("the cluster's keys could not be encrypted")]
+    /// Encryption or random number generation failed.
+    #[error("failed to encrypt cluster keys")]
     Sealing,
 }
 
-/// The authority: a certificate that every node trusts, and the key that signs the nodes' certificates.
+/// The cluster CA: a root certificate that every node trusts, and the key that signs node certificates.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
@@ -70,10 +71,10 @@ struct Stored {
 }
 
 impl Authority {
-    /// Creates a new authority, for a database that has none.
+    /// Generates a new CA.
     ///
     /// # Errors
-    /// No key or certificate can be generated.
+    /// Fails if the key or certificate cannot be generated.
     pub fn make() -> Result<Self, IdentityError> {
         let made = CertifiedIssuer::self_signed(authority_parameters()?, KeyPair::generate()?)?;
         Ok(Self {
@@ -82,11 +83,10 @@ impl Authority {
         })
     }
 
-    /// Encodes the authority for the database, and encrypts it if there is a secret. Encryption takes a moment because
-    /// of the key derivation.
+    /// Encodes the CA for storage, encrypting it if a secret is given. Key derivation makes encryption slow.
     ///
     /// # Errors
-    /// [`IdentityError::Sealing`] if the encryption fails.
+    /// Returns [`IdentityError::Sealing`] if encryption fails.
     pub fn to_bytes(&self, secret: Option<&str>) -> Result<Vec<u8>, IdentityError> {
         let stored = Stored {
             certificate: self.certificate.to_vec(),
@@ -99,12 +99,12 @@ impl Authority {
         }
     }
 
-    /// Decodes the output of [`Authority::to_bytes`]. With a secret, the authority must be encrypted. Otherwise
-    /// somebody who can write to the database could exchange it.
+    /// Decodes the output of [`Authority::to_bytes`]. If a secret is given, the CA must be encrypted, or else an
+    /// attacker with write access to the database could substitute their own.
     ///
     /// # Errors
-    /// [`IdentityError::SecretMissing`] or [`IdentityError::SecretWrong`] if the bytes are encrypted and cannot be
-    /// opened. [`IdentityError::NotAnAuthority`] if they are damaged, or not encrypted although there is a secret.
+    /// Returns [`IdentityError::SecretMissing`] or [`IdentityError::SecretWrong`] if the CA cannot be decrypted, and
+    /// [`IdentityError::NotAnAuthority`] if it is corrupt or unexpectedly unencrypted.
     pub fn from_bytes(bytes: &[u8], secret: Option<&str>) -> Result<Self, IdentityError> {
         let plain = match (bytes.split_first(), secret) {
             (Some((&PLAIN, rest)), None) => rest.to_vec(),
@@ -120,7 +120,7 @@ impl Authority {
         })
     }
 
-    /// Returns the authority as the only trusted root.
+    /// Returns a root store that trusts only this CA.
     pub(crate) fn roots(&self) -> Result<Arc<RootCertStore>, IdentityError> {
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate.clone())?;
@@ -140,7 +140,7 @@ impl Authority {
     }
 }
 
-/// Creates a certificate that a node signs itself.
+/// Creates a self-signed node certificate.
 pub(super) fn self_signed(
     key: &ProcessKey,
     node: NodeId,
@@ -161,7 +161,7 @@ fn node_parameters(node: NodeId, now: SystemTime, lifetime: Duration) -> Result<
     Ok(parameters)
 }
 
-/// Name of a node in its certificate.
+/// Returns the DNS name that identifies `node` in its certificate.
 pub(crate) fn node_name(node: NodeId) -> String {
     format!("n{node}.{COMMON_NAME}")
 }
@@ -185,8 +185,8 @@ fn key_from(secret: &str, salt: &[u8]) -> Result<LessSafeKey, IdentityError> {
     Ok(LessSafeKey::new(key))
 }
 
-/// Encrypts bytes. Format: `SEALED`, salt, nonce, ciphertext. Each key is used only once, because each encryption has a
-/// new salt.
+/// Encrypts `bytes`, producing `SEALED || salt || nonce || ciphertext`. The fresh salt ensures that each key is used
+/// only once.
 fn seal(secret: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, IdentityError> {
     let mut head = [0; 1 + SALT_BYTES + NONCE_LEN];
     rand::fill(&mut head).map_err(|_| IdentityError::Sealing)?;

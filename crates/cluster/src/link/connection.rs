@@ -1,4 +1,4 @@
-//! One connection after its handshake: a reader and a writer that never wait for each other.
+//! Drives an established connection, with read and write loops that never block each other.
 
 use std::io;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use super::hello::Purpose;
 use super::receiver::{From, LinkEvent};
 use crate::Group;
 
-/// Frames are gathered into one write up to this size.
+/// Frames are coalesced into a single write until it reaches this size.
 const WRITE_BYTES: usize = 64 * 1024;
 
-/// State shared by the reader and the writer of a connection.
+/// State shared by a connection's read and write loops.
 struct ConnectionIo<'a> {
     core: &'a Arc<Core>,
     admitted: &'a Admitted,
     version: u16,
 }
 
-/// Starts the tasks of a connection. A data connection runs in the runtime that also handles its messages.
+/// Spawns the connection's task. Data connections run on the runtime that handles their messages.
 pub(crate) fn start(core: &Arc<Core>, admitted: Admitted, handshake: HandshakeDone) {
     let core = Arc::clone(core);
     if admitted.purpose != Purpose::Data {
@@ -45,7 +45,7 @@ pub(crate) fn start(core: &Arc<Core>, admitted: Admitted, handshake: HandshakeDo
     });
 }
 
-/// Runs a connection, and removes it from its peer when it ends.
+/// Runs a connection until it closes, then detaches it from its peer.
 async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) {
     let control = admitted.control.take();
     let (connection, purpose, node) = (admitted.connection, admitted.purpose, admitted.peer.node);
@@ -55,6 +55,7 @@ async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) 
         peer: handshake.hello.clone(),
         version: handshake.version,
     });
+
     let connection_io = ConnectionIo {
         core: &core,
         admitted: &admitted,
@@ -78,6 +79,7 @@ async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) 
             () = core.stop.cancelled() => Ok(()),
         },
     };
+
     if let Err(error) = ended {
         tracing::debug!(target: "cluster", %node, ?purpose, "link closed: {error}");
     }
@@ -91,7 +93,7 @@ async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) 
 }
 
 impl ConnectionIo<'_> {
-    /// Reads the next frame. Fails if nothing is heard for too long.
+    /// Reads the next frame, failing if the idle timeout elapses first.
     async fn next(&self, frames: &mut Reader) -> io::Result<(Header, Bytes)> {
         let before = frames.bytes_read();
         let frame = timeout(self.core.settings.silence, frames.next(self.version, MAX_FRAME_BYTES));
@@ -125,7 +127,7 @@ impl ConnectionIo<'_> {
             let (header, body) = self.next(&mut frames).await?;
             match header {
                 Header::Ping { stamp } => {
-                    // If the queue is full, other frames show that this node is alive.
+                    // If the queue is full, the frames in it will prove liveness instead.
                     let _ = control.put(Header::Pong { stamp }, Bytes::new());
                 }
                 Header::Pong { stamp } => {
@@ -155,12 +157,12 @@ impl ConnectionIo<'_> {
         }
     }
 
-    /// Handles a request in a task of its own, or refuses it at once.
+    /// Spawns a task to handle a request, or rejects the request immediately.
     fn serve(&self, control: &Arc<Control>, id: u64, kind: u8, group: Option<Group>, body: Bytes) -> io::Result<()> {
         let refuse = |outcome| {
             control
                 .put(Header::Answer { id, outcome }, Bytes::new())
-                .map_err(|_| invalid("the peer sends requests but does not read the answers"))
+                .map_err(|_| invalid("peer is sending requests without reading responses"))
         };
         if !self.is_ours(group) {
             return refuse(Outcome::OtherGroup);
@@ -168,6 +170,7 @@ impl ConnectionIo<'_> {
         let Ok(permit) = Arc::clone(&self.admitted.peer.serving).try_acquire_owned() else {
             return refuse(Outcome::Busy);
         };
+
         let serving = self.core.receiver.on_call(self.from(group), kind, body);
         let (control, core) = (Arc::clone(control), Arc::clone(self.core));
         let gone = self.admitted.peer.gone.clone();
@@ -214,14 +217,14 @@ impl ConnectionIo<'_> {
                 Header::Ping { .. } => {}
                 Header::Data { number } => {
                     if self.core.group() != self.admitted.group {
-                        return Err(invalid("the group has changed"));
+                        return Err(invalid("group has changed"));
                     }
                     let arrived = peer.arrive(number, body).await;
-                    arrived.map_err(|_| invalid("a message is missing"))?;
+                    arrived.map_err(|_| invalid("gap in message sequence"))?;
                 }
                 Header::Handled { number } => {
                     if !peer.window.lock().handled(number) {
-                        return Err(invalid("acknowledgement of a message that was never sent"));
+                        return Err(invalid("ack for a message that was never sent"));
                     }
                 }
                 _ => return Err(invalid("unexpected frame on a data connection")),
@@ -234,7 +237,7 @@ impl ConnectionIo<'_> {
         let mut ticks = interval(self.core.settings.ping_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut out = BytesMut::new();
-        // The last acknowledgement on the previous connection may have been lost.
+        // Start from 0 to resend the last ack, which may have been lost with the previous connection.
         let mut acked = 0;
         loop {
             tokio::select! {
@@ -244,7 +247,7 @@ impl ConnectionIo<'_> {
             loop {
                 acked = self.put_ack(&mut out, acked);
                 if !self.put_messages(&mut out) {
-                    // Pass the wake-up on to the connection that has taken over.
+                    // Forward the wakeup to the connection that replaced this one.
                     peer.writable.notify_one();
                     return Ok(());
                 }
@@ -266,7 +269,7 @@ impl ConnectionIo<'_> {
         number
     }
 
-    /// Adds the waiting messages to the output. Returns `false` if another connection has taken over.
+    /// Appends queued messages to `out`. Returns `false` if this connection has been replaced.
     fn put_messages(&self, out: &mut BytesMut) -> bool {
         while out.len() < WRITE_BYTES {
             match self.admitted.peer.window.lock().take(self.admitted.connection) {

@@ -12,41 +12,41 @@ use tokio::time::{Instant, timeout_at};
 use super::frame::{Header, MAX_BODY_BYTES, Outcome};
 use crate::Group;
 
-/// Limit for frames that wait to be written. With the largest bodies this is 256 MiB. But only snapshot pieces are that
-/// large, and only one of them is in flight; all other frames have some hundred bytes.
+/// Capacity of the write queue. The theoretical worst case is 256 MiB, but only snapshot chunks reach the maximum size,
+/// and they are sent one at a time. Other frames are a few hundred bytes.
 const MAX_QUEUED_FRAMES: usize = 256;
-/// Limit for unanswered requests to one peer. They carry batches of commands and of tasks; if there are more, the peer
-/// does not keep up.
+/// Maximum number of outstanding requests to one peer. Requests carry batches of commands and tasks, so reaching this
+/// means that the peer is not keeping up.
 const MAX_CALLS_IN_FLIGHT: usize = 1024;
 
-/// Error of a request.
+/// Reasons why a request can fail.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no link to the node, or the link broke. If it broke, the request may have been handled.
-    #[error("the node cannot be reached")]
+    #[error("node is unreachable")]
     Unreachable,
-    /// No answer in time. The request may have been handled.
-    #[error("the node did not answer in time")]
+    /// No response arrived before the deadline. The request may have been handled.
+    #[error("timed out waiting for the node to respond")]
     Deadline,
-    /// Too many requests are in flight on this node or the other. This one was not handled.
-    #[error("the node is too busy")]
+    /// Too many requests are in flight at either end. The request was not handled.
+    #[error("node is too busy")]
     Busy,
     /// The node is in another group. The request was not handled.
-    #[error("the node is in another group")]
+    #[error("node is in another group")]
     OtherGroup,
-    /// The body is larger than [`MAX_BODY_BYTES`]. If it is the answer's body, the request was handled.
-    #[error("longer than {MAX_BODY_BYTES} bytes")]
+    /// A body exceeds [`MAX_BODY_BYTES`]. If it is the response body, the request was handled.
+    #[error("body exceeds {MAX_BODY_BYTES} bytes")]
     TooLong,
     /// The node's handler reported an error.
-    #[error("the node could not handle the request")]
+    #[error("node failed to handle the request")]
     Failed(Bytes),
 }
 
 pub(crate) type Queued = (Header, Bytes);
-/// Sender for the answer to a waiting request.
+/// Delivers a response to the waiting caller.
 type Caller = oneshot::Sender<(Outcome, Bytes)>;
 
-/// One control connection, as used by callers.
+/// Handle for sending on a control connection and matching responses to requests.
 pub(crate) struct Control {
     queue: mpsc::Sender<Queued>,
     waiting: Mutex<HashMap<u64, Caller, RandomState>>,
@@ -115,20 +115,20 @@ impl Control {
         })
     }
 
-    /// Queues an answer. Waits until the queue has room.
+    /// Queues a response, waiting for room if necessary.
     pub(crate) async fn answer(&self, id: u64, outcome: Outcome, body: Bytes) {
-        // If the connection has closed, nobody waits for the answer.
+        // If the connection has closed, the caller has already seen an error.
         let _ = self.queue.send((Header::Answer { id, outcome }, body)).await;
     }
 
-    /// Passes an answer to its caller. A late answer is dropped.
+    /// Passes a response to its caller, or drops it if the caller has stopped waiting.
     pub(crate) fn answered(&self, id: u64, outcome: Outcome, body: Bytes) {
         if let Some(waiting) = self.waiting.lock().remove(&id) {
             let _ = waiting.send((outcome, body));
         }
     }
 
-    /// Ends all waiting requests, because the connection has closed.
+    /// Fails all outstanding requests after the connection has closed.
     pub(crate) fn close(&self) {
         self.waiting.lock().clear();
     }

@@ -1,4 +1,4 @@
-//! State shared by all tasks of a node's links.
+//! State shared by all link tasks, along with the accept loop and inbound message delivery.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -28,18 +28,18 @@ use super::receiver::Receiver;
 use super::settings::LinkSettings;
 use crate::{Group, NodeId};
 
-/// Limit for the number of peers. A cluster with one Raft group has about twenty.
+/// Maximum number of peers, well above the twenty or so expected in a single Raft group.
 const MAX_PEERS: usize = 256;
-/// Limit for remembered dead node ids. Ids are never reused, and connections of much older ids have timed out long ago.
+/// Maximum number of dead node IDs to remember. Evicting the oldest is safe, because IDs are never reused and those
+/// nodes' connections timed out long ago.
 const MAX_REMEMBERED_DEAD: usize = 4096;
-/// Number of handled messages after which an acknowledgement is sent, and the longest delay before it. An
-/// acknowledgement also goes along with any other frame. The peer needs it only to forget messages, so one for each
-/// message would cost too much. But messages without an acknowledgement are delivered again another way if this process
-/// dies, so the delay is short.
+/// Number of handled messages that triggers an ack. Acks only let the peer free its buffer, so they are batched and
+/// piggybacked on other writes.
 const ACK_MESSAGES: u64 = 64;
+/// Maximum ack delay. Kept short because unacknowledged messages are redelivered by another route if this process dies.
 const ACK_DELAY: Duration = Duration::from_millis(10);
 
-/// Source of random numbers, so that retries of different nodes do not coincide.
+/// Random number source for retry jitter.
 pub type Random = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 pub(crate) struct Core {
@@ -49,7 +49,9 @@ pub(crate) struct Core {
     pub(crate) runtime: Handle,
     pub(crate) random: Random,
     pub(crate) stop: CancellationToken,
+    /// Origin for ping timestamps.
     pub(crate) began: Instant,
+    /// Number of connections dropped without being authenticated as a peer.
     pub(crate) strangers: AtomicU64,
     pub(crate) group: Mutex<Option<Group>>,
     peers: Mutex<HashMap<NodeId, Arc<Peer>, RandomState>>,
@@ -58,7 +60,7 @@ pub(crate) struct Core {
     pending: Arc<PendingConnections>,
 }
 
-/// A connection that its peer has accepted, ready to run.
+/// A connection that has been registered with its `Peer` and is ready to run.
 pub(crate) struct Admitted {
     pub(crate) peer: Arc<Peer>,
     pub(crate) connection: u64,
@@ -69,7 +71,7 @@ pub(crate) struct Admitted {
 }
 
 impl Admitted {
-    /// Removes the connection again, because it broke before it ran.
+    /// Unregisters a connection that failed before it started running.
     pub(crate) fn abandon(self) {
         if let Some((control, queued)) = self.control {
             drop(queued);
@@ -120,7 +122,7 @@ impl Core {
         self.peers.lock().values().cloned().collect()
     }
 
-    /// Builds our `Hello` for a node, or for any node at an address.
+    /// Builds a `Hello` addressed to `to`, or to whichever node is listening if `None`.
     pub(crate) fn hello(&self, purpose: Purpose, to: Option<NodeId>) -> Hello {
         let known = to.and_then(|to| self.peer(to));
         let hello = Hello {
@@ -137,12 +139,12 @@ impl Core {
         hello.trimmed()
     }
 
-    /// Builds our `Hello` in answer to another one.
+    /// Builds the reply to an initiator's `Hello`.
     pub(crate) fn hello_to(&self, caller: &Hello) -> Hello {
         self.hello(caller.purpose, Some(caller.node))
     }
 
-    /// Returns the peer, and creates it if it is new.
+    /// Returns the peer for `node`, creating it and spawning its tasks if necessary.
     pub(crate) fn get_or_add_peer(self: &Arc<Self>, node: NodeId) -> Result<Arc<Peer>, Refusal> {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&node) {
@@ -157,6 +159,7 @@ impl Core {
         let (peer, arrivals) = Peer::new(node);
         peers.insert(node, Arc::clone(&peer));
         drop(peers);
+
         self.data_runtime()
             .spawn(handle_arrivals(Arc::clone(self), Arc::clone(&peer), arrivals));
         for purpose in [Purpose::Control, Purpose::Data] {
@@ -166,12 +169,12 @@ impl Core {
         Ok(peer)
     }
 
-    /// Runtime in which data connections are read, written and handled.
+    /// Returns the runtime for data connections and their message handlers.
     pub(crate) fn data_runtime(&self) -> Handle {
         self.receiver.runtime().unwrap_or_else(|| self.runtime.clone())
     }
 
-    /// Removes a dead node. It is never linked to again.
+    /// Removes a dead peer and bars it from reconnecting.
     pub(crate) fn remove_dead_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         let mut peers = self.peers.lock();
         let mut dead = self.dead.lock();
@@ -182,7 +185,7 @@ impl Core {
         peers.remove(&node)
     }
 
-    /// Accepts a connection after its handshake, and assigns it to its peer.
+    /// Registers a connection with its peer after a successful handshake.
     pub(crate) fn admit(
         self: &Arc<Self>,
         hello: &Hello,
@@ -193,6 +196,7 @@ impl Core {
         if purpose == Purpose::Data && (group.is_none() || group != hello.group) {
             return Err(Refusal::OtherGroup);
         }
+
         let peer = self.get_or_add_peer(hello.node)?;
         let connection = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
         let control = (purpose == Purpose::Control).then(Control::new);
@@ -226,8 +230,8 @@ impl Core {
     }
 }
 
-/// Accepts connections until the links stop. Each handshake runs in a task of its own, so that no node waits for a
-/// stranger.
+/// Accepts connections until shutdown. Each handshake runs in a separate task, so a slow or hostile client cannot delay
+/// peers.
 pub(crate) async fn accept(core: Arc<Core>, listener: ListenSocket) {
     loop {
         let accepted = tokio::select! {
@@ -242,7 +246,7 @@ pub(crate) async fn accept(core: Arc<Core>, listener: ListenSocket) {
                 }
                 None => core.count_stranger("full"),
             },
-            // No file descriptors or memory left: other connections must end first.
+            // Out of file descriptors or memory. Back off to let other connections close.
             Err(error) if is_shortage(&error) => tokio::time::sleep(core.settings.ping_interval).await,
             Err(_) => {}
         }
@@ -271,15 +275,16 @@ async fn handle_incoming(core: Arc<Core>, stream: Socket, address: IpAddr, slot:
             }
         }
         Err(HandshakeError::Refused(refusal)) => {
-            tracing::debug!(target: "cluster", %address, "refused a connection of a node: {refusal}");
+            tracing::debug!(target: "cluster", %address, "rejected peer connection: {refusal}");
         }
         Err(error) => {
             core.count_stranger("stranger");
-            tracing::debug!(target: "cluster", %address, "closed a connection from outside the cluster: {error}");
+            tracing::debug!(target: "cluster", %address, "closed unauthenticated connection: {error}");
         }
     }
 }
 
+/// Completes an incoming handshake by accepting or rejecting the connection.
 async fn welcome(core: Arc<Core>, mut handshake: HandshakeDone) {
     let purpose = handshake.hello.purpose;
     if purpose == Purpose::Probe {
@@ -305,8 +310,8 @@ async fn welcome(core: Arc<Core>, mut handshake: HandshakeDone) {
     }
 }
 
-/// Passes a peer's messages to the handler, one after another, independent of its connections. Messages that arrived
-/// before the peer died are handled too.
+/// Delivers a peer's messages to the handler one at a time, across reconnects, and schedules acks. Messages received
+/// before the peer died are still delivered.
 async fn handle_arrivals(core: Arc<Core>, peer: Arc<Peer>, mut arrivals: mpsc::Receiver<Arrived>) {
     let ack_timer = tokio::time::sleep(ACK_DELAY);
     tokio::pin!(ack_timer);

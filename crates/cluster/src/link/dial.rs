@@ -1,4 +1,4 @@
-//! Connecting to peers: retries with growing, randomised delays until there is a connection.
+//! Dials peers, retrying with jittered exponential backoff.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use super::hello::{Purpose, Refusal};
 use super::peer::Peer;
 use super::receiver::LinkEvent;
 
-/// Delay before the second attempt.
+/// Initial backoff.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Longest delay. A peer that comes back is linked within this time, plus the handshake.
+/// Maximum backoff, which bounds how long it takes to redial a recovered peer.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Extra delay of the node with the higher id, so that two nodes seldom connect to each other at the same time.
+/// Extra delay for the node with the higher ID, which makes simultaneous dials unlikely.
 const HIGHER_ID_DELAY: Duration = Duration::from_millis(150);
 
-/// Keeps a peer connected as long as it exists and has addresses.
+/// Maintains a connection for as long as the peer exists and has known addresses.
 pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Purpose) {
     let mut failures = 0;
     loop {
@@ -50,7 +50,7 @@ fn is_wanted(core: &Core, peer: &Peer, purpose: Purpose) -> bool {
     is_possible && !peer.is_up(purpose) && !peer.addresses.lock().is_empty()
 }
 
-/// Waits before the next attempt. A change of the peer ends the delay early, but not the extra delay of the higher id.
+/// Waits before the next attempt. A change to the peer cuts the backoff short, but not `HIGHER_ID_DELAY`.
 async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures: u32) {
     if peer.node < core.node() {
         tokio::time::sleep(HIGHER_ID_DELAY).await;
@@ -58,8 +58,8 @@ async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures:
     let longest = MIN_RETRY_DELAY
         .saturating_mul(1 << failures.min(16))
         .min(MAX_RETRY_DELAY);
-    // Between half of the delay and all of it.
-    let share = 512 + u32::try_from((core.random)() % 513).expect("below 513");
+    // Wait between 50% and 100% of the backoff.
+    let share = 512 + u32::try_from((core.random)() % 513).expect("remainder fits in u32");
     let _ = tokio::time::timeout(longest * share / 1024, peer.changed(purpose)).await;
 }
 
@@ -78,7 +78,7 @@ async fn try_once(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool 
                 core.receiver.on_event(LinkEvent::TurnedAway { node: peer.node });
             }
             Err(error) => {
-                tracing::debug!(target: "cluster", node = %peer.node, %address, "could not connect to node: {error}");
+                tracing::debug!(target: "cluster", node = %peer.node, %address, "failed to connect to peer: {error}");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Frames of the link protocol: length, protocol version, postcard header, raw body. Their size is limited, and no
-//! received value is trusted.
+//! Link protocol framing. A frame consists of a length prefix, the protocol version, a postcard-encoded header and a
+//! raw body. Frame sizes are bounded, and all input is treated as untrusted.
 
 use std::io;
 
@@ -10,52 +10,51 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::hello::{Hello, Refusal};
 use crate::Group;
 
-/// Limit for the body of a frame: 1 MiB, four times the largest stanza. Larger data, such as snapshots, is sent in
-/// pieces.
+/// Maximum body size: 1 MiB, four times the largest stanza. Larger payloads, such as snapshots, are sent in chunks.
 pub const MAX_BODY_BYTES: usize = 1024 * 1024;
-/// Limit for length prefix, version and header of all frames except `Hello`.
+/// Maximum combined size of the length prefix, version and header, for all frames except `Hello`.
 const MAX_HEADER_BYTES: usize = 256;
-/// Limit for frames of the handshake. `Hello` contains two short texts, and an unknown peer must not make this node
-/// buffer more.
+/// Maximum handshake frame size. Fits a `Hello` with its two short strings, and limits how much an unknown peer can
+/// make this node buffer.
 pub(crate) const MAX_HANDSHAKE_BYTES: usize = 2048;
-/// Limit for a frame.
+/// Maximum frame size after the handshake.
 pub(crate) const MAX_FRAME_BYTES: usize = MAX_BODY_BYTES + MAX_HEADER_BYTES;
-/// Version in the frames of the handshake, before the nodes have agreed on one.
+/// Version used in handshake frames, before one has been negotiated.
 pub(crate) const HANDSHAKE_VERSION: u16 = 0;
 const LENGTH_BYTES: usize = 4;
 const VERSION_BYTES: usize = 2;
-/// Minimum buffer for one read from the socket.
+/// Minimum buffer space to reserve for each socket read.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Header of a frame. Variants are only ever appended.
+/// A frame header. New variants must be appended, to preserve the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Header {
-    /// Introduction of a node. The caller sends it first, then the other side.
+    /// Identifies a node. Sent first by the initiator, then by the responder.
     Hello(Hello),
-    /// The answering side accepts the connection.
+    /// The responder accepts the connection.
     Welcome,
-    /// The answering side refuses the connection.
+    /// The responder rejects the connection.
     Refused(Refusal),
-    /// Sign of life. `stamp` belongs to the sender and comes back in `Pong`.
+    /// Keepalive. `stamp` is opaque to the recipient, which echoes it in `Pong`.
     Ping { stamp: u64 },
-    /// Answer to a ping.
+    /// Reply to a ping.
     Pong { stamp: u64 },
-    /// Request, for a group or for any node.
+    /// A request, optionally restricted to a group.
     Call { id: u64, kind: u8, group: Option<Group> },
-    /// Answer to a request.
+    /// Response to the request with the same `id`.
     Answer { id: u64, outcome: Outcome },
-    /// Message without an answer.
+    /// A one-way message.
     Notification { kind: u8, group: Option<Group> },
-    /// Message of the ordered stream.
+    /// A message in the ordered stream, with its sequence number.
     Data { number: u64 },
-    /// Acknowledgement: all messages up to this number were handled.
+    /// Cumulative ack: all messages up to and including this number have been handled.
     Handled { number: u64 },
 }
 
 /// Result of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// The body is the answer.
+    /// The body contains the response.
     Done,
     /// The body contains the error.
     Failed,
@@ -63,16 +62,16 @@ pub(crate) enum Outcome {
     Busy,
     /// The request was for another group.
     OtherGroup,
-    /// The request was handled, but the answer is too large for a frame.
+    /// The request was handled, but the response does not fit in a frame.
     TooLong,
 }
 
-/// Appends a frame.
+/// Encodes a frame and appends it to `out`.
 pub(crate) fn put(out: &mut BytesMut, version: u16, header: &Header, body: &[u8]) {
     let start = out.len();
     out.put_u32(0);
     out.put_u16(version);
-    let head = postcard::to_allocvec(header).expect("a header can be serialised");
+    let head = postcard::to_allocvec(header).expect("serializing a header cannot fail");
     out.put_slice(&head);
     out.put_slice(body);
     let length = u32::try_from(out.len() - start - LENGTH_BYTES).expect("bodies are bounded");
@@ -95,12 +94,12 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Continues with the bytes that another reader has already buffered.
+    /// Creates a reader that starts with the bytes a previous one had buffered.
     pub(crate) fn resume(from: R, buffer: BytesMut) -> Self {
         Self { from, buffer, read: 0 }
     }
 
-    /// Returns the byte stream, and the buffered bytes that are not a whole frame yet.
+    /// Returns the underlying stream and any unconsumed bytes.
     pub(crate) fn into_parts(self) -> (R, BytesMut) {
         (self.from, self.buffer)
     }
@@ -110,8 +109,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         self.read
     }
 
-    /// Reads the next frame. Its version must be `version`, and its size at most `limit`. `UnexpectedEof` is the end of
-    /// the stream, `InvalidData` an invalid frame. Cancelling the future loses no bytes.
+    /// Reads the next frame, which must use `version` and be at most `limit` bytes long.
+    ///
+    /// Fails with `UnexpectedEof` at the end of the stream, and with `InvalidData` on a malformed frame. This method is
+    /// cancel safe.
     pub(crate) async fn next(&mut self, version: u16, limit: usize) -> io::Result<(Header, Bytes)> {
         loop {
             if let Some(frame) = take(&mut self.buffer, limit)? {
@@ -127,6 +128,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 }
 
+/// Splits the next frame off `buffer`, or returns `None` if it is incomplete.
 fn take(buffer: &mut BytesMut, limit: usize) -> io::Result<Option<Bytes>> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else {
         return Ok(None);
@@ -180,7 +182,7 @@ mod tests {
             (header, body.as_ref()),
             (Header::Data { number: 7 }, &b"<message/>"[..])
         );
-        assert!(read(&out, 2, MAX_FRAME_BYTES).is_err(), "another version");
+        assert!(read(&out, 2, MAX_FRAME_BYTES).is_err(), "wrong version");
         assert!(read(&out, 3, 12).is_err(), "over the limit");
     }
 
@@ -202,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn random_bytes_never_produce_a_body_longer_than_the_input(bytes: Vec<u8>) {
+        fn decoded_body_is_shorter_than_input(bytes: Vec<u8>) {
             if let Ok(Some((_, body))) = read(&bytes, 1, MAX_FRAME_BYTES) {
                 prop_assert!(body.len() < bytes.len());
             }

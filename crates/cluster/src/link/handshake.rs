@@ -1,4 +1,11 @@
-//! Handshake of a link, on both sides, over TLS.
+//! The link handshake.
+//!
+//! 1. Both sides authenticate with mutual TLS and check that the other's key is registered.
+//! 2. The initiator sends a `Hello`, and the responder replies with its own.
+//! 3. The responder accepts the connection with `Welcome`, or rejects it with a reason.
+//!
+//! **Invariant:** a node sends its `Hello` only to an authenticated peer, and accepts one only if its node ID matches
+//! the peer's certificate.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,15 +23,15 @@ use super::identity::{belongs_to, common_name};
 use super::socket::Socket;
 use crate::NodeId;
 
-/// Timeout for the whole handshake. It takes two round trips and two signatures, some milliseconds on a working node.
-/// Shorter than the silence after which a node counts as dead.
+/// Timeout for the whole handshake, whose two round trips and two signatures normally take milliseconds. Shorter than
+/// the time it takes to declare a silent node dead.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reading half of a connection.
+/// The read half of a connection.
 pub(crate) type Reader = Frames<ReadHalf<TlsStream<Socket>>>;
 pub(crate) type Writer = WriteHalf<TlsStream<Socket>>;
 
-/// A connection after its handshake.
+/// An authenticated connection, with the peer's `Hello` and the negotiated version.
 pub(crate) struct HandshakeDone {
     pub(crate) frames: Reader,
     pub(crate) writer: Writer,
@@ -44,25 +51,24 @@ impl HandshakeDone {
     }
 }
 
-/// Error of a handshake.
+/// Reasons why a handshake can fail.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// No process listens at the address. This proves that no cluster process runs there.
+    /// The TCP connection was refused, which shows that no node is running at that socket address.
     #[error("connection refused")]
     ConnectionRefused,
-    /// Another node answered.
-    #[error("{} answers there", storage::server_name(.0.node.0))]
+    /// A different node than expected responded.
+    #[error("reached {} instead of the expected node", storage::server_name(.0.node.0))]
     OtherNode(Box<Hello>),
-    /// A node of the cluster refused the connection.
-    #[error("refused by the node: {0}")]
+    /// The connection was rejected at the link protocol level.
+    #[error("connection rejected: {0}")]
     Refused(#[from] Refusal),
-    /// The connection failed: no TCP connection, no TLS, an invalid frame, a server that is not registered in the
-    /// database, or a timeout.
+    /// A TCP or TLS error, an invalid frame, an unregistered peer or a timeout.
     #[error("{0}")]
     Failed(#[from] io::Error),
 }
 
-/// Connects to an address.
+/// Connects to `address` and performs the initiator's side of the handshake.
 pub(crate) async fn call(
     core: &Core,
     address: SocketAddr,
@@ -89,8 +95,8 @@ pub(crate) async fn call(
     result
 }
 
-/// Sends data at once, and retransmits lost packets every 200 ms. With growing intervals a node could be declared dead
-/// although the network works again.
+/// Disables Nagle's algorithm and retransmits lost packets every 200 ms. With exponential backoff, a node could be
+/// declared dead after the network had already recovered.
 fn set_socket_options(stream: &transport::Socket) -> io::Result<()> {
     let Some(stream) = stream.as_tcp() else { return Ok(()) };
     #[cfg(target_os = "linux")]
@@ -106,7 +112,7 @@ async fn exchange_hellos(
 ) -> Result<HandshakeDone, HandshakeError> {
     let (mut halves, certificates) = halves(stream);
     if !core.identity.recognises(&certificates).await? {
-        return Err(invalid("the server there is not in this server's database").into());
+        return Err(invalid("peer is not registered in this node's database").into());
     }
     send_frame(&mut halves.1, &Header::Hello(core.hello(purpose, to))).await?;
     let hello = read_hello(&mut halves.0, &certificates).await?;
@@ -119,19 +125,19 @@ async fn exchange_hellos(
     match halves.0.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Welcome => check_hello(core, halves, hello).map_err(HandshakeError::from),
         Header::Refused(refusal) => Err(refusal.into()),
-        _ => Err(invalid("expected an answer to the handshake").into()),
+        _ => Err(invalid("expected a handshake response").into()),
     }
 }
 
-/// Answers a handshake: reads the caller's `Hello` and sends ours. The caller of this function still has to send the
-/// decision.
+/// Performs the responder's side of the handshake, up to the exchange of `Hello`s. On success, the caller must still
+/// accept or reject the connection.
 pub(crate) async fn answer(core: &Core, stream: transport::Socket) -> Result<HandshakeDone, HandshakeError> {
     let answering = async {
         set_socket_options(&stream)?;
         let acceptor = TlsAcceptor::from(Arc::clone(&core.identity.tls_configs().server));
         let (mut halves, certificates) = halves(acceptor.accept(Socket::new(stream)).await?.into());
         if !core.identity.recognises(&certificates).await? {
-            // The caller has sent its `Hello` already. If it was not read, the kernel would drop the refusal, too.
+            // Read the pending `Hello` first. Closing with unread data would make the kernel discard our rejection.
             let _ = read_hello(&mut halves.0, &certificates).await;
             let _ = send_frame(&mut halves.1, &Header::Refused(Refusal::NotRegistered)).await;
             return Err(Refusal::NotRegistered.into());
@@ -159,21 +165,21 @@ fn halves(stream: TlsStream<Socket>) -> (Halves, Certificates) {
     ((Frames::new(reader), writer), certificates)
 }
 
-/// Reads the other side's `Hello`. Its node id must match its certificate.
+/// Reads the peer's `Hello` and verifies that its node ID matches the certificate.
 async fn read_hello(frames: &mut Reader, certificates: &Certificates) -> Result<Hello, HandshakeError> {
     let hello = match frames.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Hello(hello) => hello,
-        // Instead of its own `Hello`: this node is not in the database of the other side.
+        // A peer that does not find this node in its database rejects it without sending a `Hello`.
         Header::Refused(refusal) => return Err(refusal.into()),
         _ => return Err(invalid("expected a hello frame").into()),
     };
     if !belongs_to(certificates.first(), hello.node) {
-        return Err(invalid("the node id does not match the certificate").into());
+        return Err(invalid("node ID does not match the certificate").into());
     }
     Ok(hello)
 }
 
-/// A refused peer, with the writer to send it the reason.
+/// A rejection, with the writer needed to send it to the peer.
 struct Rejected(Refusal, Writer);
 
 impl From<Rejected> for HandshakeError {

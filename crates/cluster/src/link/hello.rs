@@ -1,4 +1,4 @@
-//! The `Hello` frame of the handshake: node, purpose of the connection, protocol versions.
+//! Handshake messages and protocol version negotiation.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,9 +10,9 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use super::frame::{HANDSHAKE_VERSION, Header, put};
 use crate::{Group, NodeId};
 
-/// Link protocol versions of this build. Earlier ones, such as version 1 of Hearth 0.1.0, are rejected.
+/// Link protocol versions supported by this build. Earlier ones, such as version 1 from Hearth 0.1.0, are rejected.
 pub const PROTOCOL: Protocol = Protocol { lowest: 3, highest: 3 };
-/// Limit for a node's name and version. Longer texts are cut.
+/// Maximum length of a node's name and version. Longer strings are truncated.
 const MAX_TEXT_BYTES: usize = 255;
 
 /// A range of protocol versions.
@@ -35,39 +35,39 @@ impl Protocol {
 /// Purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Purpose {
-    /// Requests, notifications and signs of life.
+    /// Requests, notifications and keepalives.
     Control,
     /// Ordered stream of messages.
     Data,
-    /// Only the handshake, to find out which node is there.
+    /// A handshake only, to identify the listening node.
     Probe,
 }
 
-/// Introduction of a node.
+/// The frame with which each side identifies itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// Supported protocol versions.
     pub protocol: Protocol,
-    /// Node id.
+    /// The sender's node ID, which must match its certificate.
     pub node: NodeId,
-    /// Group of the node, if it has one.
+    /// The sender's group, if any.
     pub group: Option<Group>,
-    /// Address of the node, if it knows it.
+    /// The sender's socket address, if known.
     pub address: Option<SocketAddr>,
-    /// Name of the node, set by the operator.
+    /// The sender's configured node name.
     pub name: String,
-    /// Version of the server.
+    /// The sender's Hearth version.
     pub version: String,
-    /// Purpose of the connection.
+    /// Chosen by the initiator and echoed by the responder.
     pub purpose: Purpose,
-    /// Node that the caller wants to reach. Empty in the answer.
+    /// The intended recipient, or `None` to accept any node.
     pub to: Option<NodeId>,
-    /// Last message number of the other node's ordered stream that this node has received.
+    /// Sequence number of the last stream message that the sender has received from the recipient.
     pub received: u64,
 }
 
 impl Hello {
-    /// Cuts the texts so that the frame stays within its limit.
+    /// Truncates the strings to keep the frame within its size limit.
     pub(crate) fn trimmed(mut self) -> Self {
         for text in [&mut self.name, &mut self.version] {
             text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
@@ -76,36 +76,36 @@ impl Hello {
     }
 }
 
-/// Reason for refusing a node. Variants are only ever appended.
+/// Reasons for rejecting a connection. New variants must be appended, to preserve the wire format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The node has reached itself.
+    /// The node has connected to itself.
     #[error("a node cannot connect to itself")]
     Myself,
-    /// The caller expected another node at this address.
-    #[error("another node runs at this address now")]
+    /// The initiator expected a different node.
+    #[error("a different node is now listening at this address")]
     NotMe,
-    /// The node was declared dead.
-    #[error("this node id was declared dead")]
+    /// The initiator has been declared dead.
+    #[error("this node ID has been declared dead")]
     Dead,
     /// The nodes have no protocol version in common.
     #[error("no common protocol version; stop all nodes and upgrade them to the same release")]
     Protocol,
     /// Data connections exist only within one group.
-    #[error("the node is in another group")]
+    #[error("node is in another group")]
     OtherGroup,
     /// The nodes already have a connection that takes precedence.
-    #[error("there is a connection already")]
+    #[error("duplicate connection")]
     Superfluous,
-    /// The limit for the number of peers is reached.
+    /// The peer limit has been reached.
     #[error("too many peers")]
     Full,
-    /// The database of the answering side does not contain the caller.
-    #[error("this server is not in the database of the other one")]
+    /// The initiator is not registered in the responder's database.
+    #[error("this node is not registered in the peer's database")]
     NotRegistered,
 }
 
-/// Writes one frame of the handshake.
+/// Writes and flushes a handshake frame.
 pub(crate) async fn send_frame(to: &mut (impl AsyncWrite + Unpin), header: &Header) -> io::Result<()> {
     let mut out = BytesMut::new();
     put(&mut out, HANDSHAKE_VERSION, header, &[]);

@@ -1,5 +1,5 @@
-//! Identity of a node: a short-lived certificate with the key of its process, for TLS 1.3 in both directions. Also
-//! decides whom the node recognises.
+//! A node's identity for mutual TLS 1.3: a short-lived certificate for its process key, and the rules for which peers
+//! to trust.
 
 use std::io;
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use super::process_key::{ProcessKey, hash_of_key_in};
 use super::server_keys::ServerKeys;
 use crate::NodeId;
 
-/// Lifetime of a node's certificate. It is renewed after half of this time.
+/// Lifetime of a node certificate, which is renewed halfway through.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Source of the system time for the dates in certificates.
+/// Time source for certificate validity periods.
 pub type Clock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
 
-/// A node's identity. It renews its certificate by itself; open connections keep the old one.
+/// A node's TLS identity. The certificate is renewed automatically, without affecting open connections.
 pub struct Identity {
     certifier: Certifier,
     clock: Clock,
     current: Mutex<Arc<TlsConfigs>>,
-    /// Keys of the processes that are accepted. `None`: every node with a certificate of the authority is accepted.
+    /// The accepted process keys, or `None` to accept any certificate issued by the cluster CA.
     servers: Option<Arc<ServerKeys>>,
 }
 
-/// TLS configuration for both roles, with one certificate.
+/// Client and server TLS configurations that share one certificate.
 pub(crate) struct TlsConfigs {
     issued: SystemTime,
     certificate: CertificateDer<'static>,
@@ -45,28 +45,28 @@ pub(crate) struct TlsConfigs {
 }
 
 impl Identity {
-    /// Creates the identity of a node that accepts every node with a certificate of `authority`.
+    /// Creates an identity that trusts any peer with a certificate from the given CA.
     ///
     /// # Errors
-    /// No key or certificate can be generated.
+    /// Fails if the key or certificate cannot be generated.
     pub fn new(authority: Authority, node: NodeId) -> Result<Self, IdentityError> {
         Self::with_clock(authority, node, Arc::new(SystemTime::now))
     }
 
-    /// Like [`Identity::new`], with another clock.
+    /// Like [`Identity::new`], but with a custom clock.
     ///
     /// # Errors
-    /// No key or certificate can be generated.
+    /// Fails if the key or certificate cannot be generated.
     pub fn with_clock(authority: Authority, node: NodeId, clock: Clock) -> Result<Self, IdentityError> {
         let key = Arc::new(ProcessKey::generate()?);
         Self::create(Certifier::new(node, key, Some(authority))?, None, clock)
     }
 
-    /// Creates the identity of a node that accepts only the processes in its database. If there is an authority, they
-    /// also need a certificate of it.
+    /// Creates an identity that trusts only peers registered in the database. If a CA is given, it must also have
+    /// issued their certificates.
     ///
     /// # Errors
-    /// No certificate can be generated.
+    /// Fails if the certificate cannot be generated.
     pub fn registered(
         node: NodeId,
         key: Arc<ProcessKey>,
@@ -87,7 +87,7 @@ impl Identity {
         })
     }
 
-    /// Id of the node.
+    /// Returns the node ID named in the certificate.
     pub fn node(&self) -> NodeId {
         self.certifier.node
     }
@@ -97,8 +97,8 @@ impl Identity {
         self.tls_configs().certificate.clone()
     }
 
-    /// Returns the TLS configuration for a new connection, and renews it after half of its lifetime. If that fails, the
-    /// old one is used as long as it is valid.
+    /// Returns the TLS configurations for a new connection, renewing the certificate if it is due. If renewal fails,
+    /// the old certificate stays in use.
     pub(crate) fn tls_configs(&self) -> Arc<TlsConfigs> {
         let now = (self.clock)();
         let mut current = self.current.lock();
@@ -107,23 +107,23 @@ impl Identity {
             match self.certifier.issue(now) {
                 Ok(tls_configs) => *current = Arc::new(tls_configs),
                 Err(error) => {
-                    tracing::error!(target: "cluster", %error, "could not renew this node's cluster certificate");
+                    tracing::error!(target: "cluster", %error, "failed to renew this node's cluster certificate");
                 }
             }
         }
         Arc::clone(&current)
     }
 
-    /// Keys of the registered servers, if only those are accepted.
+    /// Returns the registered keys, if peers are restricted to them.
     pub(crate) fn servers(&self) -> Option<&ServerKeys> {
         self.servers.as_deref()
     }
 
-    /// Returns whether the other side of a connection is registered. The TLS handshake has proven that it has the key
-    /// in its certificate, and has checked the authority.
+    /// Returns whether the peer's key is registered. The TLS handshake has already verified possession of that key and,
+    /// if applicable, the issuing CA.
     ///
     /// # Errors
-    /// If its key is unknown and the database cannot be read.
+    /// Fails if the key is not cached and the database cannot be read.
     pub(crate) async fn recognises(&self, certificates: &[CertificateDer<'static>]) -> io::Result<bool> {
         let Some(servers) = &self.servers else {
             return Ok(true);
@@ -135,7 +135,7 @@ impl Identity {
     }
 }
 
-/// Returns `true` if the certificate of the other side belongs to `node`.
+/// Returns `true` if `certificate` was issued for `node`.
 pub(crate) fn belongs_to(certificate: Option<&CertificateDer<'_>>, node: NodeId) -> bool {
     let Some(certificate) = certificate else {
         return false;
@@ -149,16 +149,16 @@ pub(crate) fn belongs_to(certificate: Option<&CertificateDer<'_>>, node: NodeId)
     verify_server_name(&parsed, &name).is_ok()
 }
 
-/// Server name for TLS. The node id is checked after the handshake.
+/// Returns the TLS server name shared by all nodes. The node ID is verified after the TLS handshake.
 pub(crate) fn common_name() -> ServerName<'static> {
-    ServerName::try_from(COMMON_NAME).expect("a constant name")
+    ServerName::try_from(COMMON_NAME).expect("COMMON_NAME is a valid DNS name")
 }
 
-/// Everything that a node's TLS configurations are made from.
+/// Issues a node's certificates and builds TLS configurations from them.
 struct Certifier {
     node: NodeId,
     key: Arc<ProcessKey>,
-    /// Signs the certificates of all nodes. `None`: each node signs its own.
+    /// The cluster CA, or `None` if certificates are self-signed.
     authority: Option<Authority>,
     provider: Arc<CryptoProvider>,
     server_verifier: Arc<dyn ServerCertVerifier>,
@@ -195,7 +195,7 @@ impl Certifier {
         })
     }
 
-    /// Creates a certificate, and the TLS configurations with it.
+    /// Issues a certificate and builds the TLS configurations that use it.
     fn issue(&self, now: SystemTime) -> Result<TlsConfigs, IdentityError> {
         let certificate = match &self.authority {
             Some(authority) => authority.issue(&self.key, self.node, now, CERTIFICATE_LIFETIME)?,
@@ -207,9 +207,9 @@ impl Certifier {
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&self.server_verifier))
             .with_client_auth_cert(chain.clone(), self.key.private_key())?;
-        // A resumed session would keep an old certificate. Links are few and last long, so resumption would save
-        // nothing.
+        // A resumed session would reuse an old certificate, and links are too few and long-lived to benefit.
         client.resumption = Resumption::disabled();
+
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::clone(&self.client_verifier))

@@ -1,6 +1,7 @@
-//! Check of certificates for servers without a common authority: the other side must have the key in its certificate.
-//! Nothing else in the certificate counts. Whether the key is registered is checked after the handshake, because that
-//! may need the database.
+//! Certificate verification for clusters without a CA.
+//!
+//! Only possession of the certificate's private key is verified here. Whether that key is registered is checked after
+//! the TLS handshake, because doing so may require a database query.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -8,7 +9,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// Accepts every certificate whose owner has its private key.
+/// Accepts any certificate, provided that the handshake is signed with its key.
 #[derive(Debug)]
 pub(super) struct KeyVerifier(pub(super) WebPkiSupportedAlgorithms);
 

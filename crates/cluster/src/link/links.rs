@@ -1,4 +1,4 @@
-//! The links of a node, as used by the rest of this crate.
+//! `Links`, the public interface of the link layer.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -25,57 +25,57 @@ use super::receiver::Receiver;
 use super::settings::LinkSettings;
 use crate::{Group, NodeId};
 
-/// Error when a message is sent. The message is returned.
+/// Reasons why a message cannot be queued. Each variant hands the message back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The limit for unhandled messages is reached: see [`super::UNHANDLED_MESSAGES`] and [`super::UNHANDLED_BYTES`].
-    #[error("the peer does not keep up")]
+    /// The send window is full. See [`super::UNHANDLED_MESSAGES`] and [`super::UNHANDLED_BYTES`].
+    #[error("peer is not keeping up")]
     Full(Bytes),
     /// The peer is unknown, or was removed.
-    #[error("no such peer")]
+    #[error("unknown peer")]
     Unknown(Bytes),
-    /// Longer than [`MAX_BODY_BYTES`].
-    #[error("longer than {MAX_BODY_BYTES} bytes")]
+    /// The message exceeds [`MAX_BODY_BYTES`].
+    #[error("message exceeds {MAX_BODY_BYTES} bytes")]
     TooLong(Bytes),
 }
 
-/// Result of an attempt to reach a process.
+/// Result of an attempt to prove that a process has exited.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proof {
-    /// Its address refuses connections, so the process is gone.
+    /// The connection was refused, so the process is gone.
     Refused,
-    /// Another process answers at its address, so the process is gone.
+    /// A different node is listening on the port, so the process is gone.
     AnotherProcess(NodeId),
-    /// No proof: the process is alive or silent, or the network is interrupted.
+    /// The process may be alive, unresponsive or unreachable.
     Nothing,
 }
 
-/// Statistics of the links to one peer, for the console.
+/// Link statistics for one peer, shown in the admin console.
 #[derive(Debug, Clone)]
 pub struct PeerStats {
-    /// Id of the peer.
+    /// The peer that these statistics describe.
     pub node: NodeId,
-    /// `Hello` of the peer on the current control connection.
+    /// The peer's `Hello` from the current control connection.
     pub hello: Option<Hello>,
     /// `true` if the control connection is up.
     pub control_is_up: bool,
     /// `true` if the data connection is up.
     pub data_is_up: bool,
-    /// Time at which the peer was last heard, on either connection.
+    /// Time of the last frame received on either connection.
     pub heard: Option<Instant>,
     /// Round-trip time of the last ping.
     pub round_trip: Option<Duration>,
-    /// Bytes received from the peer in frames, since it was added.
+    /// Frame bytes received since the peer was added.
     pub bytes_in: u64,
-    /// Bytes sent to the peer in frames.
+    /// Frame bytes sent since the peer was added.
     pub bytes_out: u64,
-    /// Messages that the peer has not handled yet.
+    /// Number of messages that the peer has not yet acknowledged.
     pub unhandled_messages: usize,
-    /// Bytes of these messages.
+    /// Total size of the unacknowledged messages.
     pub unhandled_bytes: usize,
 }
 
-/// The links of one node id. Dropping them closes all connections.
+/// One incarnation's links to its peers. Dropping this closes all connections.
 pub struct Links {
     core: Arc<Core>,
     addresses: Vec<SocketAddr>,
@@ -85,7 +85,7 @@ impl Links {
     /// Starts accepting connections on the cluster port. All tasks run on `runtime`.
     ///
     /// # Errors
-    /// The operating system refuses to share a socket of the port.
+    /// Fails if a listening socket cannot be duplicated.
     pub fn open(
         port: &Port,
         identity: Identity,
@@ -107,27 +107,27 @@ impl Links {
         Ok(Self { core, addresses })
     }
 
-    /// Returns the addresses that this node listens on.
+    /// Returns the socket addresses that this node listens on.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Returns the runtime of the links' tasks.
+    /// Returns the runtime that the link tasks run on.
     pub fn runtime(&self) -> &Handle {
         &self.core.runtime
     }
 
-    /// Ends all connections permanently, even if other owners still hold these links.
+    /// Closes all connections permanently, even if other references to these links remain.
     pub fn end(&self) {
         self.core.stop.cancel();
     }
 
-    /// Id of this node.
+    /// Returns the local node's ID.
     pub fn node(&self) -> NodeId {
         self.core.node()
     }
 
-    /// Sets the group of this node. Data connections of another group end, and their messages wait.
+    /// Sets this node's group. Data connections for any other group are closed, and their messages stay queued.
     pub fn set_group(&self, group: Option<Group>) {
         if std::mem::replace(&mut *self.core.group.lock(), group) == group {
             return;
@@ -138,12 +138,12 @@ impl Links {
         }
     }
 
-    /// Sets the nodes to keep links to, and their addresses. Peers that are left out are not called any more. They keep
-    /// their connections until they are removed.
+    /// Sets the peers to dial and their socket addresses. Omitted peers are no longer dialed, but keep their existing
+    /// connections until they are removed.
     pub fn set_peers<S: BuildHasher>(&self, peers: &HashMap<NodeId, Vec<SocketAddr>, S>) {
         for node in peers.keys().filter(|node| **node != self.node()) {
             if let Err(refusal) = self.core.get_or_add_peer(*node) {
-                tracing::warn!(target: "cluster", server = storage::server_name(node.0), %node, "could not add a peer: {refusal}");
+                tracing::warn!(target: "cluster", server = storage::server_name(node.0), %node, "failed to add peer: {refusal}");
             }
         }
         for peer in self.core.peers() {
@@ -154,17 +154,17 @@ impl Links {
         }
     }
 
-    /// Finds out which node is at an address.
+    /// Identifies the node listening at `address`.
     ///
     /// # Errors
-    /// Nothing listens there, or the handshake fails: see [`HandshakeError`].
+    /// Returns a [`HandshakeError`] if nothing is listening or the handshake fails.
     #[crate::boxed]
     pub async fn probe(&self, address: SocketAddr) -> Result<Hello, HandshakeError> {
         Ok(call(&self.core, address, Purpose::Probe, None).await?.hello)
     }
 
-    /// Tries to prove that the process `node`, last reached at `address`, is gone. The attempt starts now. It proves
-    /// nothing if the node is heard in the meantime.
+    /// Tries to prove that `node`, last reached at `address`, has exited. The result is inconclusive if the node is
+    /// heard from during the attempt.
     #[crate::boxed]
     pub async fn prove_dead(&self, address: SocketAddr, node: NodeId) -> Proof {
         let began = Instant::now();
@@ -179,20 +179,20 @@ impl Links {
         }
     }
 
-    /// Sends a request to a node of this node's group, and waits for the answer until `deadline`.
+    /// Sends a request to a peer in this node's group and waits until `deadline` for the response.
     ///
     /// # Errors
-    /// Each [`CallError`] says whether the request may have been handled.
+    /// See [`CallError`], whose variants indicate whether the request may have been handled.
     #[crate::boxed]
     pub async fn call(&self, to: NodeId, kind: u8, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {
         let group = self.core.group();
         self.control(to)?.call(kind, group, body, deadline).await
     }
 
-    /// Sends a request to a node of any group. For nodes that want to join or need information.
+    /// Sends a request to a peer regardless of its group, for example in order to join.
     ///
     /// # Errors
-    /// Those of [`Self::call`], except [`CallError::OtherGroup`].
+    /// Fails like [`Self::call`], but never with [`CallError::OtherGroup`].
     #[crate::boxed]
     pub async fn call_any_group(
         &self,
@@ -204,18 +204,18 @@ impl Links {
         self.control(to)?.call(kind, None, body, deadline).await
     }
 
-    /// Sends a notification to a node of this node's group, if there is a link. It may get lost.
+    /// Sends a best-effort notification to a peer in this node's group.
     ///
     /// # Errors
-    /// There is no link, the link is busy, or the body is too long. Nothing was sent.
+    /// Fails without sending if the link is down or busy, or the body is too long.
     pub fn notify(&self, to: NodeId, kind: u8, body: Bytes) -> Result<(), CallError> {
         self.control(to)?.notify(kind, self.core.group(), body)
     }
 
-    /// Sends a notification to a node of any group.
+    /// Sends a best-effort notification to a peer regardless of its group.
     ///
     /// # Errors
-    /// Those of [`Self::notify`].
+    /// See [`Self::notify`].
     pub fn notify_any_group(&self, to: NodeId, kind: u8, body: Bytes) -> Result<(), CallError> {
         self.control(to)?.notify(kind, None, body)
     }
@@ -225,11 +225,11 @@ impl Links {
         peer.control().ok_or(CallError::Unreachable)
     }
 
-    /// Appends a message to the ordered stream to a peer, whether it is linked or not. Never waits. Returns how long
-    /// the sender should pause if the peer does not keep up.
+    /// Appends a message to a peer's ordered stream without waiting, even if the link is down. Returns how long the
+    /// sender should pause, as backpressure.
     ///
     /// # Errors
-    /// The peer is unknown, too much waits for it, or the message is too long. [`SendError`] gives the message back.
+    /// Hands the message back in a [`SendError`] if the peer is unknown, its window is full or the message is too long.
     pub fn send(&self, to: NodeId, message: Bytes) -> Result<Duration, SendError> {
         if message.len() > MAX_BODY_BYTES {
             return Err(SendError::TooLong(message));
@@ -249,8 +249,8 @@ impl Links {
         Ok(pause)
     }
 
-    /// Removes a peer that was declared dead. Its connections end, and it is never linked to again. Returns the
-    /// messages that it has not handled, in order. It may have handled the last of them without an acknowledgement.
+    /// Permanently disconnects a peer that has been declared dead, and returns its unacknowledged messages in order.
+    /// The peer may already have handled some of them.
     pub fn forget(&self, node: NodeId) -> Vec<Bytes> {
         let Some(peer) = self.core.remove_dead_peer(node) else {
             return Vec::new();
@@ -259,32 +259,32 @@ impl Links {
         peer.window.lock().take_unhandled()
     }
 
-    /// Returns all messages that peers have not handled, by peer and in order. Call it after [`Links::end`]. A peer may
-    /// have handled the last of them without an acknowledgement.
+    /// Drains each peer's unacknowledged messages, in order, after [`Links::end`]. A peer may already have handled some
+    /// of them.
     pub fn take_unhandled(&self) -> Vec<(NodeId, Vec<Bytes>)> {
         let peers = self.core.peers().into_iter();
         let unhandled = peers.map(|peer| (peer.node, peer.window.lock().take_unhandled()));
         unhandled.filter(|(_, messages)| !messages.is_empty()).collect()
     }
 
-    /// Returns when a peer was last heard, on either connection.
+    /// Returns when a frame was last received from the peer on either connection.
     pub fn heard(&self, node: NodeId) -> Option<Instant> {
         self.core.peer(node)?.heard()
     }
 
-    /// Returns `true` if a connection for this purpose to a peer is up.
+    /// Returns `true` if the peer has an open connection for `purpose`.
     pub fn is_up(&self, node: NodeId, purpose: Purpose) -> bool {
         self.core.peer(node).is_some_and(|peer| peer.is_up(purpose))
     }
 
-    /// Ends a connection to a peer. A new one is made if the peer is still wanted.
+    /// Closes a connection. It is reestablished if the peer is still being dialed.
     pub fn close(&self, node: NodeId, purpose: Purpose) {
         if let Some(peer) = self.core.peer(node) {
             peer.close(purpose);
         }
     }
 
-    /// Number of connections to the cluster port that were not from nodes of this cluster.
+    /// Returns the number of incoming connections that were dropped without being authenticated as a peer.
     pub fn strangers(&self) -> u64 {
         self.core.strangers.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! The cluster port: the first free port from 5701 on, at the addresses that match the operator's patterns.
+//! Binds the cluster port on the configured interfaces, using the first free port in a range (from 5701 by default),
+//! and limits concurrent handshakes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -13,15 +14,15 @@ use transport::{ListenSocket, VirtualListener, VirtualNetwork};
 
 use super::settings::LinkSettings;
 
-/// Limit for connections in their handshake. A cluster of twenty nodes that start together has fewer.
+/// Maximum number of concurrent incoming handshakes. Enough for twenty nodes starting simultaneously.
 const MAX_PENDING: usize = 128;
-/// Limit for these connections from one address, so that one stranger cannot use up all of them.
+/// Per-IP handshake limit, so that a single client cannot take every slot.
 const MAX_PENDING_PER_ADDRESS: usize = 32;
-/// Length of the kernel's accept queue. When it is full, the caller gets no answer, never a refusal.
+/// Length of the kernel's accept queue. When it overflows, connection attempts are dropped rather than refused.
 const BACKLOG: i32 = 1024;
 
-/// The open cluster port. It stays open over all incarnations of the process, because a refused connection proves that
-/// the process is gone.
+/// The bound cluster port. It stays open across incarnations, because peers treat a refused connection as proof that
+/// the process has exited.
 #[derive(Debug)]
 pub struct Port(Sockets);
 
@@ -32,10 +33,10 @@ enum Sockets {
 }
 
 impl Port {
-    /// Listens on all addresses in the settings, at the first port that is free on each of them.
+    /// Listens on all configured interfaces, using the first port that is free on every one of them.
     ///
     /// # Errors
-    /// No port is free, or an address is not one of this machine.
+    /// Fails if no port is free or no local IP address matches.
     pub fn open(settings: &LinkSettings) -> io::Result<Self> {
         let sockets = match transport::installed_network() {
             Some(network) => Sockets::Virtual(bind_virtual(&*network, settings)?),
@@ -44,10 +45,10 @@ impl Port {
         Ok(Self(sockets))
     }
 
-    /// Returns the addresses that it listens on.
+    /// Returns the bound socket addresses.
     ///
     /// # Errors
-    /// The operating system does not tell the address of a socket.
+    /// Fails if a socket's local address cannot be queried.
     pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         match &self.0 {
             Sockets::Tcp(listeners) => listeners.iter().map(TcpListener::local_addr).collect(),
@@ -95,7 +96,7 @@ fn bind(settings: &LinkSettings) -> io::Result<Vec<TcpListener>> {
 /// Returns the port that a node with these settings would listen on now.
 ///
 /// # Errors
-/// If no port is free, or the patterns match no address of this machine.
+/// Fails if no port is free or no local IP address matches.
 pub fn free_port(settings: &LinkSettings) -> io::Result<u16> {
     let listeners = bind(settings)?;
     let address = listeners
@@ -107,7 +108,7 @@ pub fn free_port(settings: &LinkSettings) -> io::Result<u16> {
 fn bind_one(address: IpAddr, port: u16) -> io::Result<TcpListener> {
     let address = SocketAddr::new(address, port);
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // Closing connections of an earlier process must not block the port.
+    // Do not let a previous process's lingering connections block the port.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(!address.ip().is_unspecified())?;
@@ -135,13 +136,13 @@ fn addresses(patterns: &[String]) -> io::Result<Vec<IpAddr>> {
         }
     }
     if found.is_empty() {
-        let what = format!("no address of this machine matches {}", patterns.join(", "));
+        let what = format!("no local IP address matches {}", patterns.join(", "));
         return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, what));
     }
     Ok(found.into_iter().collect())
 }
 
-/// Returns the IPv6 wildcard address for both IPv6 and IPv4, or the IPv4 one if there is no IPv6.
+/// Returns the IPv6 wildcard address if dual-stack sockets are available, and the IPv4 one otherwise.
 fn wildcard_address() -> IpAddr {
     match Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP)) {
         Ok(socket) if socket.set_only_v6(false).is_ok() => Ipv6Addr::UNSPECIFIED.into(),
@@ -160,7 +161,7 @@ fn ip_of(address: &nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| v6().map(|address| IpAddr::V6(address.ip())))
 }
 
-/// Returns `true` if a pattern matches an interface name or an address. `*` matches anything.
+/// Returns `true` if `pattern` matches the interface name or IP address. `*` is a wildcard.
 fn matches_interface(pattern: &str, interface: &str, address: IpAddr) -> bool {
     matches_pattern(pattern, interface) || matches_pattern(pattern, &address.to_string())
 }
@@ -174,13 +175,13 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
     }
 }
 
-/// Connections in their handshake, by address.
+/// Counts in-progress handshakes per IP address.
 #[derive(Default)]
 pub(crate) struct PendingConnections {
     waiting: Mutex<HashMap<IpAddr, usize, RandomState>>,
 }
 
-/// Slot of one connection in its handshake. Dropping it frees the slot.
+/// A permit for one handshake, released on drop.
 pub(crate) struct PendingSlot {
     pending: Arc<PendingConnections>,
     address: IpAddr,

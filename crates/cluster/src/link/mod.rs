@@ -1,19 +1,19 @@
-//! Links between the nodes of a cluster: two TLS connections to each peer, one for control and one for data.
+//! Links between nodes. Each link consists of two TLS connections, so that bulk data never delays a heartbeat. The
+//! control connection carries requests, notifications and pings, and the data connection carries the ordered message
+//! stream.
 //!
-//! The control connection carries requests, notifications and signs of life. The data connection carries the ordered
-//! stream of messages, so that bulk data never delays a heartbeat. After a reconnect, messages that were not handled
-//! are sent again. As long as both processes live, the stream arrives in order, without loss or duplicates. If the
-//! limits for a peer are reached, the sender gets an error at once; nothing waits for a peer that hangs.
+//! **Invariant:** as long as both processes are alive, the stream is delivered in order, without loss or duplication.
+//! Missing messages are retransmitted after a reconnect. Senders never wait for a stalled peer; once its limits are
+//! reached, they get an error immediately.
 //!
-//! *Threads.* Control connections run on the cluster's own runtime, data connections on the runtime that handles their
-//! messages. So a busy server is not taken for a dead one, and no message changes threads.
+//! *Runtimes.* Control connections run on the cluster's own runtime, so a busy node is not mistaken for a dead one.
+//! Data connections run on the runtime that handles their messages, which avoids a thread handoff per message.
 //!
-//! *Strangers.* The other side must be a server process that is registered in this server's database: see
-//! `server_keys`. Its certificate contains the key, and the TLS handshake proves that it has the private key.
+//! *Authentication.* A peer's public key must be registered in this node's database (see `server_keys`). The TLS
+//! handshake proves that the peer holds the matching private key.
 //!
-//! *Groups.* Every request and notification names its group, and a node of another group refuses it. A node without a
-//! group sends them without one. When the group changes, the data connection is made again and the stream continues
-//! where it was.
+//! *Groups.* Requests and notifications carry the sender's group, if any, and are rejected by nodes in a different
+//! group. When the group changes, the data connection is reestablished and the stream resumes where it left off.
 
 mod authority;
 mod connection;

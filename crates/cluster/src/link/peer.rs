@@ -1,4 +1,5 @@
-//! One peer: its two connections, and the streams in both directions. Exists until its node is declared dead.
+//! Per-peer state: the control and data connections, and the ordered stream in each direction. It survives reconnects
+//! and lasts until the peer is declared dead.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,18 +17,19 @@ use super::hello::{Hello, Purpose};
 use super::window::Window;
 use crate::{Group, NodeId};
 
-/// Limit for received messages that wait for the handler. More wait at the sender, which counts their bytes.
+/// Capacity of the inbound queue. Further messages back up in the sender's window, which is also bounded in bytes.
 const MAX_RECEIVED_MESSAGES: usize = 64;
-/// Limit for requests of one peer that are handled at the same time. Further ones are refused as busy.
+/// Maximum number of concurrently handled requests per peer. Further requests are rejected as busy.
 const MAX_CALLS_HANDLED: usize = 256;
 
+/// The sequence number and body of a received message.
 pub(crate) type Arrived = (u64, Bytes);
 
-/// A connection in use.
+/// Handle to a peer's current control or data connection.
 pub(crate) struct ActiveConnection {
+    /// Locally unique connection ID.
     pub(crate) connection: u64,
-    /// `true` if the node with the lower id made the connection. If two nodes connect to each other at the same time,
-    /// this one stays.
+    /// Whether the node with the lower ID initiated the connection. Breaks the tie when both nodes dial simultaneously.
     pub(crate) preferred: bool,
     pub(crate) close: CancellationToken,
     pub(crate) group: Option<Group>,
@@ -38,22 +40,26 @@ pub(crate) struct ActiveConnection {
 /// State of one peer.
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
+    /// Canceled when the peer is declared dead.
     pub(crate) gone: CancellationToken,
     pub(crate) addresses: Mutex<Vec<SocketAddr>>,
+    /// Outbound messages awaiting an ack.
     pub(crate) window: Mutex<Window>,
-    /// Notified when there is something to write on the data connection. Shared with the task that handles received
-    /// messages.
+    /// Wakes the data connection's writer when a message or an ack is ready to send.
     pub(crate) writable: Arc<Notify>,
-    /// Number of the last handled message.
+    /// Sequence number of the last inbound message that the handler has completed.
     pub(crate) handled: Arc<AtomicU64>,
-    /// Number of the last message that was acknowledged to the peer. If the connection breaks, the acknowledgement may
-    /// be lost; the next connection repeats it.
+    /// Sequence number in the last ack sent. Each new connection repeats the ack in case it was lost.
     pub(crate) acked: AtomicU64,
+    /// Limits how many of the peer's requests are handled concurrently.
     pub(crate) serving: Arc<Semaphore>,
+    /// Round-trip time of the last ping, or 0 before the first pong.
     pub(crate) round_trip_us: AtomicU64,
     pub(crate) bytes_in: AtomicU64,
     pub(crate) bytes_out: AtomicU64,
+    /// Sequence number of the last message queued for the handler.
     arriving: Mutex<u64>,
+    /// Queue of received messages awaiting the handler.
     arrived: mpsc::Sender<Arrived>,
     heard: Mutex<Option<Instant>>,
     control: Slot,
@@ -63,10 +69,11 @@ pub(crate) struct Peer {
 #[derive(Default)]
 struct Slot {
     active: Mutex<Option<ActiveConnection>>,
+    /// Wakes the dial task.
     changed: Notify,
 }
 
-/// A message number is missing in a peer's stream. This is a bug in one of the two nodes.
+/// The peer's stream skipped a sequence number, which indicates a bug on one side.
 #[derive(Debug)]
 pub(crate) struct Gap;
 
@@ -101,8 +108,8 @@ impl Peer {
         }
     }
 
-    /// Uses a new connection, unless the existing one takes precedence. `received` is the last message of our stream
-    /// that the peer has.
+    /// Installs a new connection unless the existing one takes precedence, and returns whether it was installed.
+    /// `received` is the last sequence number that the peer has received from us.
     pub(crate) fn admit(&self, purpose: Purpose, active: ActiveConnection, received: u64) -> bool {
         let mut current = self.slot(purpose).active.lock();
         let stays = |old: &ActiveConnection| old.preferred && !active.preferred && !old.close.is_cancelled();
@@ -118,7 +125,7 @@ impl Peer {
         true
     }
 
-    /// Removes a connection, if it is still in use, and wakes the task that makes a new one.
+    /// Removes a connection unless it has already been replaced, and wakes the dial task.
     pub(crate) fn remove_connection(&self, purpose: Purpose, connection: u64) {
         let slot = self.slot(purpose);
         slot.active.lock().take_if(|active| active.connection == connection);
@@ -135,20 +142,20 @@ impl Peer {
         self.slot(purpose).changed.notified().await;
     }
 
-    /// Checks both connections again, after addresses or the group have changed.
+    /// Wakes both dial tasks after the peer's addresses or this node's group have changed.
     pub(crate) fn recheck(&self) {
         self.control.changed.notify_one();
         self.data.changed.notify_one();
     }
 
-    /// Ends a connection. A new one may follow.
+    /// Closes the current connection, which may then be redialed.
     pub(crate) fn close(&self, purpose: Purpose) {
         if let Some(active) = self.slot(purpose).active.lock().as_ref() {
             active.close.cancel();
         }
     }
 
-    /// Ends the data connection if it belongs to another group.
+    /// Closes the data connection unless it belongs to `group`.
     pub(crate) fn close_data_of_other_group(&self, group: Option<Group>) {
         if let Some(active) = self.data.active.lock().as_ref()
             && active.group != group
@@ -157,7 +164,7 @@ impl Peer {
         }
     }
 
-    /// Returns the control connection, for requests.
+    /// Returns the control connection, if there is one.
     pub(crate) fn control(&self) -> Option<Arc<Control>> {
         self.control
             .active
@@ -166,18 +173,18 @@ impl Peer {
             .and_then(|active| active.control.clone())
     }
 
-    /// Returns the last `Hello` of the peer, while it is linked.
+    /// Returns the peer's `Hello` from the current control connection.
     pub(crate) fn hello(&self) -> Option<Hello> {
         self.control.active.lock().as_ref().map(|active| active.hello.clone())
     }
 
-    /// Returns the number of the last received message.
+    /// Returns the sequence number of the last received message.
     pub(crate) fn received(&self) -> u64 {
         *self.arriving.lock()
     }
 
-    /// Receives the next message of the peer's stream, when there is room. Messages that an earlier connection has
-    /// already delivered are skipped.
+    /// Queues a received message for the handler, waiting for room if necessary. Duplicates of messages from an earlier
+    /// connection are skipped.
     pub(crate) async fn arrive(&self, number: u64, body: Bytes) -> Result<(), Gap> {
         let Ok(permit) = self.arrived.reserve().await else {
             return Ok(());
@@ -255,14 +262,14 @@ mod tests {
                 "{case}"
             );
             assert_eq!(old_close.is_cancelled(), expected || old_is_ending, "{case}");
-            // The end of the old connection does not remove the new one.
+            // Removing the losing connection must not affect the winner.
             peer.remove_connection(Purpose::Data, if expected { 1 } else { 2 });
             assert!(peer.is_up(Purpose::Data), "{case}");
         };
         check(false, true, false, true);
         check(true, false, false, false);
         check(true, false, true, true);
-        // The caller connects again because it knows that its last connection is lost.
+        // A node redials only if it has lost its previous connection, so the new one wins.
         check(true, true, false, true);
         check(false, false, false, true);
     }
@@ -277,7 +284,7 @@ mod tests {
         assert_eq!(peer.received(), 3);
         drop(peer);
         for number in 1..=3 {
-            assert_eq!(arrivals.recv().await.expect("arrived").0, number);
+            assert_eq!(arrivals.recv().await.expect("message should be queued").0, number);
         }
         assert!(arrivals.recv().await.is_none());
     }

@@ -1,4 +1,4 @@
-//! Key pair of a server process. Its certificates contain the public key, and its row in the database the hash of it.
+//! The per-process key pair. The public key appears in the node's certificates, and its hash in the server registry.
 
 use rcgen::{KeyPair, PublicKeyData};
 use rustls::server::ParsedCertificate;
@@ -10,16 +10,16 @@ use super::authority::IdentityError;
 /// Hash of a public key: SHA-256 of its SubjectPublicKeyInfo (RFC 5280 §4.1).
 pub type KeyHash = [u8; 32];
 
-/// Key pair of a server process. The private key is never stored, so it ends with the process.
+/// An ephemeral key pair. The private key exists only in this process's memory.
 pub struct ProcessKey {
     pair: KeyPair,
 }
 
 impl ProcessKey {
-    /// Creates a key pair.
+    /// Generates a new key pair.
     ///
     /// # Errors
-    /// If there are no random bytes.
+    /// Fails if the random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
         Ok(Self {
             pair: KeyPair::generate()?,
@@ -41,7 +41,7 @@ impl ProcessKey {
     }
 }
 
-/// Returns the hash of the public key in a certificate; `None` if the certificate cannot be parsed.
+/// Returns the hash of a certificate's public key, or `None` if the certificate cannot be parsed.
 pub(crate) fn hash_of_key_in(certificate: &CertificateDer<'_>) -> Option<KeyHash> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     Some(Sha256::digest(parsed.subject_public_key_info()).into())

@@ -1,4 +1,4 @@
-//! Callbacks of the links.
+//! Callbacks through which the link layer delivers messages and events.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -7,65 +7,65 @@ use tokio::runtime::Handle;
 use super::hello::{Hello, Purpose};
 use crate::{Group, NodeId};
 
-/// Sender of a request or a notification.
+/// The sender of a request or notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct From {
-    /// Node id, as in its certificate.
+    /// The node ID, as verified against the sender's certificate.
     pub node: NodeId,
-    /// Group that the message is for: the receiver's own; `None` if the sender has no group, for example because it
-    /// wants to join.
+    /// The group that the message is addressed to, which is always the recipient's own. `None` if the sender specified
+    /// no group, for example because it has yet to join one.
     pub group: Option<Group>,
 }
 
-/// Error of a request handler. Sent back unchanged.
+/// An encoded handler error, returned to the caller as is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure(pub Bytes);
 
-/// Receives messages and events.
+/// Handles incoming messages and link events.
 pub trait Receiver: Send + Sync + 'static {
-    /// Handles a request. Requests run in parallel, up to a limit for each peer.
+    /// Handles a request. Requests run concurrently, up to a per-peer limit.
     fn on_call(&self, from: From, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>>;
-    /// Handles a notification on the control connection. Must return at once: the connection waits.
+    /// Handles a notification. Blocks the control connection, so it must return promptly.
     fn on_notification(&self, from: From, kind: u8, body: Bytes);
-    /// Handles the next message of a peer's ordered stream. The following one waits until this future is done, and in
-    /// the end the sender waits too; nothing else does. Then the sender forgets the message.
+    /// Handles a message from a peer's ordered stream. The message is acknowledged, and the next one delivered, once
+    /// the future completes. A slow handler applies backpressure to this stream only.
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()>;
-    /// Runtime in which the ordered streams are read, written and handled, so that no message changes threads. `None`:
-    /// the links' own runtime.
+    /// Returns the runtime on which to read, write and handle ordered streams, avoiding a thread handoff per message.
+    /// `None` selects the links' own runtime.
     fn runtime(&self) -> Option<Handle> {
         None
     }
-    /// Handles a change of a link. Must return at once.
+    /// Handles a change in link state. Must return promptly.
     fn on_event(&self, event: LinkEvent);
 }
 
-/// Event of a link. A connection that replaces another may come up before the event for the end of the old one, so
-/// identify connections by their number.
+/// A change in link state. A replacement connection may be reported up before the old one is reported down, so match
+/// events by connection ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// A connection is up.
+    /// A connection has been established.
     Up {
-        /// Number of the connection within this process.
+        /// Locally unique connection ID.
         connection: u64,
-        /// Purpose.
+        /// Whether this is the control or the data connection.
         purpose: Purpose,
-        /// `Hello` of the peer.
+        /// The peer's `Hello`.
         peer: Hello,
-        /// Agreed protocol version.
+        /// The negotiated protocol version.
         version: u16,
     },
-    /// A connection has ended.
+    /// A connection has closed.
     Down {
-        /// Number of the connection.
+        /// The ID reported when the connection came up.
         connection: u64,
-        /// Purpose.
+        /// Whether this was the control or the data connection.
         purpose: Purpose,
-        /// Node id of the peer.
+        /// The peer at the other end.
         node: NodeId,
     },
-    /// A peer refused a connection because this node was declared dead.
+    /// A peer rejected a connection because this node has been declared dead.
     TurnedAway {
-        /// Node id of the peer.
+        /// The peer that rejected the connection.
         node: NodeId,
     },
 }

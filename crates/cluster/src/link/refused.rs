@@ -1,4 +1,4 @@
-//! Servers that were refused because they are not in the database.
+//! Tracks nodes that were recently rejected for not being registered in the database.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-/// Time after which a refused server is forgotten.
+/// Time for which a rejection is remembered.
 const LIFETIME: Duration = Duration::from_secs(3_600);
-/// Time in which further attempts of a server are not recorded again.
+/// Minimum interval between recorded attempts from the same IP address.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Limit for recorded servers. An operator needs only a few examples.
+/// Maximum number of records. A few examples are enough for troubleshooting.
 const MAX_SERVERS: usize = 16;
 
-/// A server that tried to join, but is not in the database of this server.
+/// A node that tried to connect but is not registered in this node's database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedServer {
-    /// Address from which it connected.
+    /// The IP address that the node connected from.
     pub address: IpAddr,
-    /// Time of an attempt. It is the last one, or at most a minute older.
+    /// Time of the latest attempt, accurate to within a minute.
     pub at: Timestamp,
 }
 
@@ -26,7 +26,8 @@ pub struct RefusedServer {
 pub(super) struct RefusedServers(Mutex<Vec<RefusedServer>>);
 
 impl RefusedServers {
-    /// Records an attempt. Returns `false` if it needs no log line: there was one lately, or there are too many.
+    /// Records an attempt and returns whether to log it. Returns `false` if the same IP address was recorded recently
+    /// or the list is full.
     pub(super) fn record(&self, address: IpAddr, now: Timestamp) -> bool {
         let address = address.to_canonical();
         let mut servers = self.0.lock();
@@ -45,7 +46,7 @@ impl RefusedServers {
         true
     }
 
-    /// Returns the recorded servers, the last one last.
+    /// Returns the unexpired records, oldest first.
     pub(super) fn recent(&self, now: Timestamp) -> Vec<RefusedServer> {
         let servers = self.0.lock();
         let recent = servers.iter().filter(|server| now < server.at + LIFETIME);

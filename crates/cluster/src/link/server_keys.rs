@@ -1,5 +1,7 @@
-//! Keys of the server processes that are registered in the database. A node links only to processes with these keys. So
-//! a server on a copy of the database cannot join: its own key is only in the copy.
+//! Cache of the process keys registered in the database.
+//!
+//! A node links only to peers with a registered key. A node running on a copy of the database therefore cannot join,
+//! since its key is registered only in the copy.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,30 +16,31 @@ use tokio::time::Instant;
 use super::process_key::KeyHash;
 use super::refused::{RefusedServer, RefusedServers};
 
-/// Limit for known keys: twice as many as there can be registered servers, because keys of earlier processes stay.
+/// Cache capacity. Twice the maximum number of servers, because the keys of earlier processes are retained.
 const MAX_KNOWN: usize = 2 * storage::Cluster::MAX_MEMBERS;
-/// Shortest time between two reads that unknown keys cause, so that strangers cannot keep the database busy.
+/// Minimum interval between reads triggered by unknown keys, so that unauthenticated clients cannot overload the
+/// database.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
-/// Time for which a refusal by another server counts as the present state. A node that joins tries more often.
+/// Time for which a rejection by a peer is considered current. A joining node retries more often than this.
 const REFUSAL_VALID: Duration = Duration::from_secs(10);
 
-/// The registered keys, as far as this process knows them.
+/// The registered keys known to this process.
 pub struct ServerKeys {
     registry: storage::Cluster,
-    /// Also contains keys that are not registered any more. Their processes may be members whose registration was lost
-    /// in a failover of the database; the others have ended, and their private keys with them.
+    /// Includes keys that are no longer registered, since a member's registration can be lost in a database failover.
+    /// Keeping the others is harmless, because a private key does not outlive its process.
     known: Mutex<BTreeSet<KeyHash>>,
-    /// Allows one read at a time.
+    /// Serializes database reads.
     reading: Semaphore,
-    /// Time when the last read for an unknown key began.
+    /// Start time of the last read triggered by an unknown key.
     last_read: Mutex<Option<Instant>>,
     refused: RefusedServers,
-    /// Server that does not find this one in its database, and the time of its answer.
+    /// The last peer to reject this node as unregistered, and when it did so.
     refused_by: Mutex<Option<(SocketAddr, Instant)>>,
 }
 
 impl ServerKeys {
-    /// Creates the list for a process with this key.
+    /// Creates a cache that initially contains only this process's key.
     #[must_use]
     pub fn new(registry: storage::Cluster, own: KeyHash) -> Self {
         Self {
@@ -50,11 +53,11 @@ impl ServerKeys {
         }
     }
 
-    /// Returns whether a process with this key is registered. Reads the database only if the key is unknown, so that
-    /// members can connect again without the database.
+    /// Returns whether `key` is registered. The database is read only on a cache miss, so members can reconnect during
+    /// an outage.
     ///
     /// # Errors
-    /// If the key is unknown and the database cannot be read.
+    /// Fails if the key is not cached and the database cannot be read.
     pub(crate) async fn contains(&self, key: KeyHash) -> io::Result<bool> {
         let asked = Instant::now();
         if self.is_known(&key) {
@@ -62,7 +65,7 @@ impl ServerKeys {
         }
         let _turn = self.reading.acquire().await.map_err(io::Error::other)?;
         let last_read = *self.last_read.lock();
-        // A read that began later has already answered this question.
+        // Skip the read if another task started one after this lookup began.
         if !self.is_known(&key) && last_read.is_none_or(|began| began < asked) {
             if let Some(began) = last_read {
                 tokio::time::sleep_until(began + MIN_READ_INTERVAL).await;
@@ -79,12 +82,12 @@ impl ServerKeys {
         self.known.lock().contains(key)
     }
 
-    /// Adds the keys of the registered servers. Returns whether one of them is new.
+    /// Adds the keys of registered servers, and returns whether any were new.
     pub(crate) fn update(&self, servers: &[Server]) -> bool {
         self.add(servers.iter().map(|server| server.link_key).collect())
     }
 
-    /// Adds keys. Returns whether one of them is new.
+    /// Adds keys, and returns whether any were new.
     pub(crate) fn add(&self, keys: BTreeSet<KeyHash>) -> bool {
         let mut known = self.known.lock();
         if known.is_superset(&keys) {
@@ -97,29 +100,30 @@ impl ServerKeys {
         true
     }
 
-    /// Returns all known keys, for a node that cannot read the database.
+    /// Returns all known keys, to be shared with peers that cannot read the database.
     pub(crate) fn all(&self) -> BTreeSet<KeyHash> {
         self.known.lock().clone()
     }
 
-    /// Records and logs that a server at this address was refused because it is not registered.
+    /// Records and logs the rejection of an unregistered node.
     pub(crate) fn on_refused(&self, address: IpAddr) {
         if self.refused.record(address, crate::clock::wall_time()) {
             tracing::warn!(
                 target: "cluster",
                 %address,
-                "refused a server that is not in this server's database; does it use a copy of the database?",
+                "rejected a node that is not registered in this node's database; it may be using a copy of the \
+                 database",
             );
         }
     }
 
-    /// Returns the servers that were refused in the last hour.
+    /// Returns the nodes rejected within the last hour.
     pub(crate) fn refused(&self) -> Vec<RefusedServer> {
         self.refused.recent(crate::clock::wall_time())
     }
 
-    /// Records that the server at this address does not find this one in its database. Logs the first of several
-    /// refusals in a row: this server may not serve clients for minutes.
+    /// Records that a peer has rejected this node as unregistered. The first rejection in a series is logged, because
+    /// this node may be unable to serve clients for minutes.
     pub(crate) fn on_refused_by(&self, address: SocketAddr) {
         let is_known = self.refused_by().is_some();
         *self.refused_by.lock() = Some((address, Instant::now()));
@@ -127,12 +131,13 @@ impl ServerKeys {
             tracing::warn!(
                 target: "cluster",
                 %address,
-                "refused by a server with another database; if this one uses a copy, set cluster.enabled to false here",
+                "rejected by a node that uses a different database; if this node is using a copy, set \
+                 cluster.enabled to false on it",
             );
         }
     }
 
-    /// Returns the address of a server that refuses this one at present.
+    /// Returns the socket address of a peer that is currently rejecting this node.
     pub(crate) fn refused_by(&self) -> Option<SocketAddr> {
         let (address, at) = (*self.refused_by.lock())?;
         (at.elapsed() < REFUSAL_VALID).then_some(address)
@@ -166,11 +171,11 @@ mod tests {
     async fn only_registered_keys_are_accepted_and_known_ones_need_no_database() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let keys = ServerKeys::new(storage.cluster().clone(), [1; 32]);
-        assert!(keys.contains([1; 32]).await.unwrap(), "its own");
+        assert!(keys.contains([1; 32]).await.unwrap(), "own key should be accepted");
         assert!(!keys.contains([2; 32]).await.unwrap());
         register(storage.cluster(), "two", [2; 32]).await;
         assert!(keys.contains([2; 32]).await.unwrap());
-        // The process was replaced, but it may still be a member.
+        // The replaced process may still be a member, so its key must stay valid.
         register(storage.cluster(), "two", [3; 32]).await;
         assert!(keys.contains([3; 32]).await.unwrap());
         storage.close().await.unwrap();
@@ -179,10 +184,10 @@ mod tests {
         }
         assert!(
             keys.contains([4; 32]).await.is_err(),
-            "unknown, and there is no database"
+            "cache miss should fail without a database"
         );
         assert!(keys.add([[4; 32]].into()) && !keys.add([[4; 32]].into()));
-        assert!(keys.contains([4; 32]).await.unwrap(), "another node knows it");
+        assert!(keys.contains([4; 32]).await.unwrap(), "key shared by a peer should be accepted");
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! Settings of a node's links.
+//! Link layer settings.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -6,27 +6,27 @@ use std::time::Duration;
 
 use super::hello::{PROTOCOL, Protocol};
 
-/// Settings of the links of one node.
+/// Listening, identification and keepalive settings for a node's links.
 #[derive(Debug, Clone)]
 pub struct LinkSettings {
-    /// Ports to try, in this order. The first one is Hazelcast's.
+    /// Ports to try, in order. The default range starts at Hazelcast's port.
     pub ports: RangeInclusive<u16>,
-    /// Addresses to listen on: addresses with wildcards (`10.0.*`) or interfaces (`eth0`). Empty: all addresses.
+    /// IP address patterns (`10.0.*`) or interface names (`eth0`) to listen on. An empty list selects all interfaces.
     pub interfaces: Vec<String>,
-    /// Address under which other nodes reach this one, if it is known.
+    /// The socket address at which peers can reach this node, if known.
     pub address: Option<SocketAddr>,
-    /// Name of this node, set by the operator.
+    /// The configured node name.
     pub name: String,
-    /// Version of the server.
+    /// Hearth version reported to peers.
     pub version: String,
     /// Supported protocol versions.
     pub protocol: Protocol,
-    /// Interval between signs of life on each connection.
+    /// Interval between keepalive pings on each connection.
     pub ping_interval: Duration,
-    /// Silence after which a connection is closed.
+    /// A connection is closed if no frame arrives for this long.
     pub silence: Duration,
-    /// `true` if a refused connection proves that a process is gone. `false` where firewalls refuse connections for
-    /// absent hosts.
+    /// Whether a refused connection proves that a process has exited. Must be `false` if a firewall refuses connections
+    /// on behalf of unreachable machines.
     pub trust_refused: bool,
 }
 
@@ -40,8 +40,7 @@ impl Default for LinkSettings {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             protocol: PROTOCOL,
             ping_interval: Duration::from_millis(500),
-            // Shorter than the silence after which a member is declared dead, so that a new connection still has a
-            // chance.
+            // Leaves time to reconnect before a silent member is declared dead.
             silence: Duration::from_millis(2500),
             trust_refused: true,
         }

@@ -1,5 +1,5 @@
-//! A socket that can move to another runtime. The handshake runs in the links' runtime; a data connection then moves to
-//! the runtime that handles its messages. Otherwise every message would change threads.
+//! A socket that can move between runtimes. The handshake runs on the links' runtime, after which a data connection
+//! moves to the runtime that handles its messages to avoid a thread handoff per message.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A TCP connection.
+/// A TCP connection. The inner value is `None` only after a failed move.
 pub(crate) struct Socket(Option<transport::Socket>);
 
 impl Socket {
@@ -16,7 +16,7 @@ impl Socket {
         Self(Some(stream))
     }
 
-    /// Moves the socket to the current runtime. After an error the connection is lost.
+    /// Re-registers the socket with the current runtime. The connection is lost if this fails.
     pub(crate) fn move_to_current_runtime(&mut self) -> io::Result<()> {
         let stream = self.0.take().ok_or(io::ErrorKind::NotConnected)?;
         self.0 = Some(match stream {

@@ -1,38 +1,42 @@
-//! Send window of the ordered stream to one peer: numbered messages that are not handled yet, independent of
-//! connections.
+//! Send window for the ordered stream to one peer.
+//!
+//! **Invariant:** a message keeps its sequence number and stays in the window, across reconnects, until the peer
+//! acknowledges having handled it or the window is closed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-/// Limit for messages that one peer has not handled yet. At 50,000 messages a second this is a third of a second.
+/// Maximum number of unacknowledged messages per peer: a third of a second's worth at 50,000 messages per second.
 pub const UNHANDLED_MESSAGES: usize = 16 * 1024;
-/// Limit for the bytes of these messages, and so for the memory that a hanging peer can cost.
+/// Maximum total size of unacknowledged messages, which bounds the memory that a stalled peer can tie up.
 pub const UNHANDLED_BYTES: usize = 32 * 1024 * 1024;
-/// Longest pause that senders are asked to make after each message. Pauses start when half of either limit is used, and
-/// grow to this value at the limit. So a few busy senders slow down to the speed of the peer. Only a great many senders
-/// together can reach the limit while a peer is silent and not yet declared dead.
+/// Maximum backpressure delay per message.
+///
+/// The delay grows linearly from zero at half of either limit to this value at the limit, which slows busy senders to
+/// the peer's pace. It takes a large number of concurrent senders to fill the window before a silent peer is declared
+/// dead.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Messages to one peer.
+/// Queue of unacknowledged messages to one peer.
 #[derive(Default)]
 pub(crate) struct Window {
     waiting: VecDeque<Bytes>,
     bytes: usize,
-    /// Number of the last handled message. Numbers start with one.
+    /// Sequence number of the last acknowledged message. Numbering starts at 1.
     handled: u64,
-    /// Number of the last message that the current connection has taken.
+    /// Sequence number of the last message passed to the current connection.
     taken: u64,
-    /// Connection that may take messages.
+    /// ID of the connection that currently carries the stream.
     connection: Option<u64>,
-    /// The peer is dead, and no more messages are accepted.
+    /// Set once the window has been drained and accepts no more messages.
     closed: bool,
 }
 
 impl Window {
-    /// Appends a message, or returns it if the window is full. Returns how long the sender should wait before the next
-    /// one.
+    /// Appends a message and returns how long the sender should pause. Hands the message back if the window is full or
+    /// closed.
     pub(crate) fn push(&mut self, message: Bytes) -> Result<Duration, Bytes> {
         if self.closed || self.waiting.len() >= UNHANDLED_MESSAGES || self.bytes + message.len() > UNHANDLED_BYTES {
             return Err(message);
@@ -47,8 +51,8 @@ impl Window {
         PAUSE_MAX.mul_f64(messages.max(over_half(self.bytes, UNHANDLED_BYTES)))
     }
 
-    /// Switches to a new connection. The peer has received all messages up to `received`. Returns `false` if that is
-    /// impossible.
+    /// Switches to a new connection, resuming after sequence number `received`. Returns `false` if the peer claims to
+    /// have received a message that was never queued.
     pub(crate) fn resume(&mut self, connection: u64, received: u64) -> bool {
         if received > self.handled + self.waiting.len() as u64 {
             return false;
@@ -58,7 +62,7 @@ impl Window {
         true
     }
 
-    /// Returns the next message for `connection`, with its number. Fails if another connection has taken over.
+    /// Returns the next message to send, with its sequence number. Fails if `connection` has been replaced.
     pub(crate) fn take(&mut self, connection: u64) -> Result<Option<(u64, Bytes)>, TakenOver> {
         if self.connection != Some(connection) {
             return Err(TakenOver);
@@ -69,13 +73,13 @@ impl Window {
         Ok(message.map(|message| (self.taken, message)))
     }
 
-    /// Removes the messages up to `number`, which the peer has handled. Returns `false` if they were never sent.
+    /// Discards acknowledged messages up to and including `number`. Returns `false` if no such message was ever queued.
     pub(crate) fn handled(&mut self, number: u64) -> bool {
         if number > self.handled + self.waiting.len() as u64 {
             return false;
         }
         while self.handled < number {
-            let message = self.waiting.pop_front().expect("counted above");
+            let message = self.waiting.pop_front().expect("length checked above");
             self.bytes -= message.len();
             self.handled += 1;
         }
@@ -83,7 +87,7 @@ impl Window {
         true
     }
 
-    /// Closes the window, and returns all unhandled messages in order.
+    /// Closes the window and returns the unacknowledged messages in order.
     pub(crate) fn take_unhandled(&mut self) -> Vec<Bytes> {
         self.connection = None;
         self.closed = true;
@@ -91,7 +95,7 @@ impl Window {
         std::mem::take(&mut self.waiting).into()
     }
 
-    /// Returns the number and the bytes of the unhandled messages.
+    /// Returns the count and total size of the unacknowledged messages.
     pub(crate) fn unhandled(&self) -> (usize, usize) {
         (self.waiting.len(), self.bytes)
     }
@@ -103,7 +107,7 @@ fn over_half(used: usize, bound: usize) -> f64 {
     used.saturating_sub(half) as f64 / half as f64
 }
 
-/// Another connection has taken over the stream.
+/// The stream has moved to another connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TakenOver;
 
@@ -124,7 +128,7 @@ mod tests {
     fn take_all(window: &mut Window, connection: u64) -> Vec<u64> {
         std::iter::from_fn(|| window.take(connection).unwrap())
             .map(|(number, message)| {
-                assert_eq!(number, u64::from(message[0]), "a message keeps its number");
+                assert_eq!(number, u64::from(message[0]), "sequence number should be stable");
                 number
             })
             .collect()
@@ -139,10 +143,10 @@ mod tests {
         assert!(window.resume(2, 3));
         assert_eq!(window.take(1), Err(TakenOver));
         assert_eq!(take_all(&mut window, 2), [4, 5]);
-        assert!(!window.handled(6), "more than there ever was");
+        assert!(!window.handled(6), "ack beyond the window should be rejected");
         assert!(!window.resume(3, 6));
-        assert_eq!(window.take_unhandled().len(), 3, "received is not handled");
-        assert!(window.push(Bytes::new()).is_err(), "a dead peer gets no more messages");
+        assert_eq!(window.take_unhandled().len(), 3, "received but unacked messages should be kept");
+        assert!(window.push(Bytes::new()).is_err(), "closed window should reject messages");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Answering Raft requests of other nodes.
+//! Handles incoming Raft RPCs, including chunked snapshot transfers.
 
 use bytes::Bytes;
 use openraft::storage::Snapshot;
@@ -9,7 +9,7 @@ use super::{Raft, Types};
 use crate::Group;
 use crate::state::ImageReader;
 
-/// A snapshot that is being received. Only one at a time: a newer transfer replaces an older one.
+/// The snapshot currently being received. A new transfer replaces any that is in progress.
 #[derive(Default)]
 pub(super) struct IncomingSnapshot(Mutex<Option<Transfer>>);
 
@@ -20,6 +20,8 @@ struct Transfer {
 }
 
 impl IncomingSnapshot {
+    /// Appends a chunk, starting a new transfer at index 0. Returns `false` if the chunk is out of sequence or
+    /// malformed.
     fn take_piece(&self, number: u64, index: u64, bytes: &[u8]) -> bool {
         let mut incoming = self.0.lock();
         if index == 0 {
@@ -45,7 +47,7 @@ impl IncomingSnapshot {
     }
 }
 
-/// Answers a request; `None` if it is for another group, cannot be decoded or fails.
+/// Handles an RPC and returns the encoded reply, or `None` if the request is malformed, is for another group or fails.
 pub(super) async fn answer(raft: &Raft, incoming: &IncomingSnapshot, group: Group, body: &[u8]) -> Option<Bytes> {
     let call: Call = postcard::from_bytes(body).ok()?;
     if call.group != group {

@@ -1,4 +1,4 @@
-//! Raft consensus of one group, as used by the rest of this crate.
+//! `Consensus`, the crate's interface to a group's Raft instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -24,26 +24,26 @@ use crate::lease::{Micros, RaftView};
 use crate::state::{Batch, Machine, Outcome};
 use crate::{Group, NodeId, clock};
 
-/// Interval between heartbeats of the leader.
+/// Interval between leader heartbeats.
 const HEARTBEAT_INTERVAL_MILLIS: u64 = 150;
-/// Range of the election timeout: silence of the leader after which other nodes stand for election. A follower elects
-/// no other leader for the upper value after it heard its leader, unless it has been a candidate since then.
+/// Minimum and maximum election timeout. After hearing from its leader, a follower withholds its vote for the maximum
+/// timeout, unless it has since become a candidate itself.
 const ELECTION_TIMEOUT_MILLIS: (u64, u64) = (600, 900);
-/// Timeout for a snapshot. After it openraft purges old log entries.
+/// Maximum time to wait for a snapshot to be built before requesting a log purge.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Lag, in log entries, above which a learner is not ready to vote.
+/// Lag, in log entries, above which openraft considers a learner to be behind.
 const MAX_LAG_ENTRIES: u64 = 10_000;
-/// Limit for the log entries in one request. Their size usually limits them first.
+/// Maximum number of log entries per request. The byte limit is usually reached first.
 const MAX_ENTRIES_PER_REQUEST: u64 = 64;
 
-/// Error of [`Consensus::propose`].
+/// Error returned by [`Consensus::propose`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotProposed {
     /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
-    /// This node's Raft instance has ended.
-    #[error("this node's log has ended")]
+    /// This node's Raft instance has shut down.
+    #[error("Raft instance has shut down")]
     Ended,
 }
 
@@ -56,13 +56,14 @@ pub(crate) struct Consensus {
     pub(super) rounds: Arc<Rounds>,
     proposals: Proposals,
     incoming: IncomingSnapshot,
+    /// Set while a configuration change is in progress.
     pub(super) is_changing: AtomicBool,
-    /// Ends together with this value.
+    /// The log compaction task, aborted on drop.
     _purger: AbortOnDropHandle<()>,
 }
 
 impl Consensus {
-    /// Joins a group with an empty log. Must be called in the runtime that the instance runs in.
+    /// Starts a Raft instance with an empty log on the current runtime, ready to be added to `group`.
     pub(crate) async fn join(
         transport: Arc<dyn RaftTransport>,
         group: Group,
@@ -94,7 +95,7 @@ impl Consensus {
         }))
     }
 
-    /// Founds a new group with this node as its only member.
+    /// Bootstraps a new group with this node as its only voter.
     pub(crate) async fn found(
         transport: Arc<dyn RaftTransport>,
         group: Group,
@@ -106,32 +107,30 @@ impl Consensus {
         Ok(consensus)
     }
 
-    /// Id of this node.
     pub(crate) fn me(&self) -> NodeId {
         self.me
     }
 
-    /// Group of the Raft log.
     pub(crate) fn group(&self) -> Group {
         self.group
     }
 
-    /// Returns the replicated state, locked. Release it at once: the Raft log waits.
+    /// Locks the replicated state. Release the guard promptly, since it blocks Raft from applying entries.
     pub(crate) fn machine(&self) -> impl Deref<Target = Machine> {
         self.store.machine()
     }
 
-    /// Returns a copy of the replicated state, and the index of the last log entry applied to it.
+    /// Returns the last applied log index and a copy of the state at that index.
     pub(crate) fn snapshot(&self) -> (u64, Machine) {
         self.store.copy()
     }
 
-    /// Returns the index of the last applied log entry, as a value that can be watched.
+    /// Subscribes to the last applied log index.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.store.applied()
     }
 
-    /// Returns the term, the index of the last log entry, and the index of the last applied one.
+    /// Returns the current term, the last log index and the last applied index.
     pub(crate) fn progress(&self) -> (u64, Option<u64>, Option<u64>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
@@ -144,27 +143,26 @@ impl Consensus {
         self.raft.metrics().borrow().current_leader.map(NodeId)
     }
 
-    /// Returns the voters.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.membership_config.voter_ids().map(NodeId).collect()
     }
 
-    /// Proposes a batch. On the leader. Returns the index of its log entry and the outcomes. May hang while there is no
-    /// majority, and the batch may still be applied later.
+    /// Proposes a batch on the leader, and returns its log index and outcomes. Without a quorum this may hang, and the
+    /// batch may still be applied later.
     pub(crate) async fn propose(&self, batch: Batch) -> Result<(u64, Vec<Outcome>), NotProposed> {
         self.proposals.propose(batch).await
     }
 
-    /// Starts an election at once.
+    /// Starts an election immediately.
     pub(crate) async fn elect(&self) {
         if let Err(error) = self.raft.trigger().elect().await {
-            tracing::debug!(target: "cluster", %error, "could not start an election");
+            tracing::debug!(target: "cluster", %error, "failed to start an election");
         }
     }
 
-    /// Answers a Raft request of another node.
+    /// Handles a Raft RPC from a peer.
     pub(crate) async fn answer(&self, body: &[u8]) -> Option<Bytes> {
         answer(&self.raft, &self.incoming, self.group, body).await
     }
@@ -175,7 +173,8 @@ impl Consensus {
         let metrics = self.raft.metrics().borrow().clone();
         let term = metrics.current_term;
         let voters: Vec<BTreeSet<u64>> = metrics.membership_config.membership().get_joint_config().clone();
-        // A new leader may not know yet which members the previous one admitted.
+        // Do not report this node as leader until it has applied an entry from its own term. Before that, it may not
+        // know all the members that its predecessor admitted.
         let has_applied_all = self.store.applied_term() == Some(term);
         let leader = metrics
             .current_leader
@@ -197,7 +196,7 @@ impl Consensus {
         }
     }
 
-    /// Time of the last round that a node acknowledged to this leader.
+    /// Returns the send time of the last round that `node` acknowledged in `term`.
     pub(super) fn last_acknowledged(&self, node: NodeId, term: u64) -> Micros {
         self.rounds.last(node.0, term)
     }
@@ -205,12 +204,12 @@ impl Consensus {
     /// Shuts down this node's Raft instance.
     pub(crate) async fn end(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(target: "cluster", %error, "could not shut down the Raft log");
+            tracing::warn!(target: "cluster", %error, "failed to shut down Raft");
         }
     }
 }
 
-/// Keeps the log short. Runs until openraft stops.
+/// Takes a snapshot and purges the log whenever it grows too long. Runs until openraft stops.
 async fn purge_long_log(raft: Raft, store: Arc<Store>) {
     loop {
         store.is_long.notified().await;
@@ -236,7 +235,7 @@ fn config(group: Group) -> Config {
         election_timeout_min: ELECTION_TIMEOUT_MILLIS.0,
         election_timeout_max: ELECTION_TIMEOUT_MILLIS.1,
         max_payload_entries: MAX_ENTRIES_PER_REQUEST,
-        // The log is purged by its size in bytes.
+        // Compaction is triggered manually, based on the log's size in bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: MAX_LAG_ENTRIES,
@@ -244,5 +243,5 @@ fn config(group: Group) -> Config {
     }
 }
 
-/// Time since the leader's last message after which all followers accept another one.
+/// Time after the leader's last message at which every follower will vote for a replacement.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_millis(ELECTION_TIMEOUT_MILLIS.1 + 20);

@@ -12,24 +12,24 @@ use parking_lot::Mutex;
 use super::{Entry, LogId, StorageError, Types, Vote};
 use crate::state::Command;
 
-/// Minimum size of the log that is kept for nodes that lag behind. A node that lags further gets a snapshot. Its cost
-/// grows with the state, so a large state keeps a longer log. Tests use small sizes.
+/// Minimum amount of log retained for lagging followers. A follower that falls further behind needs a snapshot, whose
+/// cost grows with the state, so a larger state retains more log.
 const MIN_KEPT_BYTES: usize = if cfg!(test) { 4 * 1024 } else { 512 * 1024 };
 const STATE_TO_LOG_RATIO: usize = 8;
 
-/// Limit for the entries in one request, in bytes. With their headers they fit into a frame of the links.
+/// Maximum size of the entries in one request, chosen so that they fit in a link frame along with their headers.
 const MAX_SENT_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Log(Arc<Mutex<LogData>>);
 
 impl Log {
-    /// Returns `true` if the log is twice as long as it should be for a state of this size.
+    /// Returns `true` if the log exceeds twice its target size, which depends on the size of the state.
     pub(super) fn is_long(&self, state_bytes: usize) -> bool {
         self.0.lock().bytes > 2 * target_size(state_bytes)
     }
 
-    /// Returns the index up to which the log can be purged, so that only the wanted size is left.
+    /// Returns the index up to which the log must be purged to shrink to its target size.
     pub(super) fn purgeable(&self, state_bytes: usize) -> Option<u64> {
         let data = self.0.lock();
         let (mut bytes, most) = (data.bytes, target_size(state_bytes));
@@ -57,7 +57,7 @@ struct LogData {
 }
 
 impl LogData {
-    /// Position of the entry with this index, or the position it would have.
+    /// Converts a log index to a position in `entries`, clamped to the stored range.
     fn position(&self, index: u64) -> usize {
         let first = self.entries.front().map_or(0, |entry| entry.log_id.index);
         usize::try_from(index.saturating_sub(first)).map_or(usize::MAX, |position| position.min(self.entries.len()))
@@ -78,7 +78,7 @@ impl LogData {
     }
 }
 
-/// Approximate memory use of an entry.
+/// Estimates an entry's memory usage.
 fn memory(entry: &Entry) -> usize {
     size_of::<Entry>()
         + match &entry.payload {
@@ -87,7 +87,7 @@ fn memory(entry: &Entry) -> usize {
         }
 }
 
-/// Approximate size of an entry on the wire.
+/// Estimates an entry's encoded size.
 fn wire_size(entry: &Entry) -> usize {
     const HEADER: usize = 256;
     match &entry.payload {
@@ -223,13 +223,13 @@ mod tests {
         let check = |entries: usize, state: usize, expected: Option<u64>| {
             let log = log(entries as u64);
             assert_eq!(log.is_long(state), expected.is_some(), "{entries} entries");
-            let purgeable = log.purgeable(state).filter(|_| log.is_long(state));
+            let purgeable = if log.is_long(state) { log.purgeable(state) } else { None };
             assert_eq!(purgeable, expected, "{entries} entries");
         };
         check(1, 0, None);
         check(2 * kept, 0, None);
         check(3 * kept, 0, Some(2 * kept as u64));
-        // The state is larger than that many entries.
+        // A larger state raises the target size.
         check(3 * kept, 2 * MIN_KEPT_BYTES * STATE_TO_LOG_RATIO, None);
     }
 

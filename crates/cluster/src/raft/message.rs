@@ -1,4 +1,4 @@
-//! Raft messages between nodes.
+//! Wire format of the Raft RPCs.
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Types, Vote};
 use crate::Group;
 
-/// A request. Each one names its group.
+/// A request, tagged with the group it is for.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) group: Group,
@@ -19,13 +19,13 @@ pub(super) struct Call {
 pub(super) enum Request {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
-    /// Piece number `index` of a snapshot.
+    /// One chunk of a snapshot transfer.
     Piece {
         transfer: u64,
         index: u64,
         bytes: Bytes,
     },
-    /// End of a snapshot: all pieces were sent.
+    /// Completes a transfer and installs the snapshot.
     Install {
         transfer: u64,
         pieces: u64,
@@ -44,11 +44,11 @@ pub(super) enum Reply {
 
 pub(super) fn encode(message: &impl Serialize) -> Bytes {
     postcard::to_allocvec(message)
-        .expect("plain data can be serialised")
+        .expect("serializing plain data cannot fail")
         .into()
 }
 
-/// Reads only the group of a request.
+/// Decodes just the group from an encoded request.
 pub(crate) fn group_of(call: &[u8]) -> Option<Group> {
     postcard::take_from_bytes::<Group>(call).ok().map(|(group, _)| group)
 }

@@ -1,17 +1,15 @@
-//! Raft consensus: one log for all nodes of a group. Only this folder uses openraft.
+//! Raft consensus, with one log per group. All use of openraft is confined to this module.
 //!
-//! Log and state are kept in memory only. A node that ends never uses its id again, so a process that comes back is a
-//! new learner, not a voter that has lost its votes.
+//! The log and state are kept in memory only. This is safe because node IDs are never reused: a restarted process joins
+//! as a new learner, never as a voter that has forgotten its votes.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | interface for the rest of this crate | `consensus` |
-//! | keeping openraft's configuration in line with the members | `reconcile` |
-//! | the log, in memory | `log` |
-//! | applying the log to the state | `store` |
-//! | requests between nodes | `network`, `message`, `answer`, `transport` |
-//! | tests of the log's guarantees over a simulated network | `simulation_tests` |
-//! | time of the last round that a majority has acknowledged | `rounds` |
+//! - `consensus` is the interface for the rest of the crate.
+//! - `log` stores entries, and `store` applies them to the state machine.
+//! - `proposals` batches commands on the leader.
+//! - `reconcile` keeps the Raft configuration in sync with the member list.
+//! - `network`, `inbound`, `message` and `transport` implement the Raft RPCs.
+//! - `rounds` tracks quorum acknowledgments for the leader's lease.
+//! - `simulation_tests` checks the log's guarantees over a simulated network.
 
 mod answer;
 mod consensus;
@@ -33,7 +31,7 @@ pub(crate) use message::group_of;
 pub(crate) use store::Watcher;
 
 openraft::declare_raft_types!(
-    /// Types for openraft.
+    /// Type configuration for openraft.
     pub(crate) Types:
         D = Batch,
         R = Vec<Outcome>,

@@ -1,4 +1,4 @@
-//! Network implementation for openraft: requests over the control connections of the links.
+//! openraft's network layer, implemented on the links' control connections.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use super::{Types, Vote};
 use crate::link::CallError;
 use crate::{Group, NodeId, clock};
 
-/// Delay before an unreachable node is tried again.
+/// Delay before retrying an unreachable node.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Timeout for one piece of a snapshot. A longer time means that the link or the node hangs.
+/// Timeout for one snapshot chunk. Exceeding it means that the link or the peer has stalled.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(super) struct Network {
     pub(super) rounds: Arc<Rounds>,
 }
 
-/// Connection to one node.
+/// Raft RPC client for one peer.
 pub(super) struct PeerNetwork {
     network: Network,
     to: NodeId,
@@ -76,7 +76,7 @@ impl PeerNetwork {
 }
 
 fn unexpected() -> NetworkError {
-    NetworkError::new(&AnyError::error("the answer does not match the request"))
+    NetworkError::new(&AnyError::error("response type does not match request"))
 }
 
 impl RaftNetwork<Types> for PeerNetwork {
@@ -129,7 +129,7 @@ impl RaftNetwork<Types> for PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Sends a snapshot piece by piece, so that a link never holds more than one piece.
+    /// Sends a snapshot in chunks, with at most one in flight.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<Types>) -> Result<SnapshotResponse<u64>, CallError> {
         let transfer = u64::from_be_bytes(base::random::bytes());
         let mut pieces = 0;

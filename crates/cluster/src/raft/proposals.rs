@@ -1,7 +1,7 @@
-//! Proposals on the leader. Those that arrive together become one entry of the log.
+//! Batches concurrent proposals into a single log entry on the leader.
 //!
-//! An entry costs the leader two messages to every member, whatever it contains. So without this, each login would cost
-//! the leader more the larger the cluster is.
+//! Each entry costs the leader two messages per member, regardless of its contents. Without batching, the cost of a
+//! login would grow with the size of the cluster.
 
 use std::time::Duration;
 
@@ -12,18 +12,19 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{NotProposed, Raft};
 use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome};
 
-/// Limit for waiting proposals. Each member has two at a time.
+/// Capacity of the proposal queue. Each member has at most two proposals in flight.
 const WAITING_MAX: usize = 1024;
-/// Number of proposals in an entry from which the leader counts as busy, and lets the next ones gather.
+/// If an entry holds at least this many proposals, the leader counts as busy and delays the next entry to let more
+/// accumulate.
 const BUSY_PROPOSALS: usize = 3;
-/// Time between the entries of a busy leader, for each member.
+/// Interval between entries on a busy leader, multiplied by the number of members.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(1);
-/// Upper limit of that time. A login waits for one entry.
+/// Cap on that interval, which adds to login latency.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
-/// Longest time that the next entry waits for the one before. Without a majority, that may never be decided.
+/// Maximum time to wait for an entry before writing the next, since without a quorum it may never commit.
 const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// The index of an entry, and the outcomes of one proposal's commands.
+/// The log index and the outcomes of one proposal's commands.
 type Written = Result<(u64, Vec<Outcome>), NotProposed>;
 
 struct Proposal {
@@ -31,7 +32,7 @@ struct Proposal {
     reply: oneshot::Sender<Written>,
 }
 
-/// The queue of proposals. Its task ends with it.
+/// Handle to the proposal queue. Dropping it stops the batching task.
 pub(super) struct Proposals(mpsc::Sender<Proposal>);
 
 impl Proposals {
@@ -66,7 +67,7 @@ async fn run(raft: Raft, mut receiver: mpsc::Receiver<Proposal>) {
     }
 }
 
-/// Number of the first proposals that fit into one entry; at least one.
+/// Returns how many leading proposals fit in one entry, which is always at least one.
 fn count_for_entry(waiting: &[Proposal]) -> usize {
     let (mut commands, mut bytes) = (0, 0);
     let fits = |proposal: &&Proposal| {
@@ -77,7 +78,7 @@ fn count_for_entry(waiting: &[Proposal]) -> usize {
     waiting.iter().take_while(fits).count().max(1)
 }
 
-/// Writes one entry, and gives each proposal the outcomes of its commands.
+/// Writes the proposals as one entry and sends each proposer its own outcomes.
 async fn write(raft: Raft, proposals: Vec<Proposal>) {
     let (mut batch, mut replies) = (Batch::default(), Vec::new());
     for Proposal { commands, reply } in proposals {

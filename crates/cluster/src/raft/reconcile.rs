@@ -1,4 +1,4 @@
-//! Keeps openraft's configuration in line with the members. The leader makes one change at a time.
+//! Keeps the Raft configuration in sync with the member list. The leader makes one change at a time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,17 +13,16 @@ use crate::lease::SECOND;
 use crate::voters::next_voters;
 use crate::{NodeId, clock};
 
-/// Timeout for a change of the configuration. A longer one hangs because there is no majority; it may still happen
-/// later.
+/// Timeout for a configuration change. One that takes longer is stuck without a quorum, but may still commit later.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for handing over the leader's role.
+/// Timeout for a leadership handover.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for checking whether another change has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Lag, in log entries, up to which a node is ready to vote.
+/// Maximum lag, in log entries, for a node to be eligible as a voter.
 const MAX_LAG: u64 = 1_000;
 
-/// The next change of the configuration.
+/// A single change to the Raft configuration.
 #[derive(Debug, PartialEq, Eq)]
 enum Change {
     Add(u64),
@@ -32,7 +31,7 @@ enum Change {
 }
 
 impl Consensus {
-    /// Starts the next change that is due, in a task of its own. On the leader.
+    /// Starts the next required change in the background. Does nothing unless this node is the leader.
     pub(crate) fn reconcile(self: &Arc<Self>) {
         if self.is_changing.load(Ordering::Acquire) {
             return;
@@ -44,25 +43,26 @@ impl Consensus {
             tracing::debug!(target: "cluster", ?change, "changing the Raft configuration");
             match tokio::time::timeout(TIMEOUT, this.apply_change(change)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(target: "cluster", error, "could not change the Raft configuration"),
+                Ok(Err(error)) => tracing::debug!(target: "cluster", error, "failed to change the Raft configuration"),
                 Err(_) => {
-                    tracing::warn!(target: "cluster", "timeout while changing the Raft configuration");
+                    tracing::warn!(target: "cluster", "timed out changing the Raft configuration");
                 }
             }
             this.is_changing.store(false, Ordering::Release);
         });
     }
 
-    /// Removes a member that leaves from the voters. On the leader.
+    /// Demotes a departing member from the voter set. Called on the leader.
     pub(crate) async fn remove_voter(&self, node: NodeId) {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
-        // No other change may come between.
+        // Exclude concurrent configuration changes.
         while self.is_changing.swap(true, Ordering::AcqRel) {
             if Instant::now() >= deadline {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         let metrics = self.raft.metrics().borrow().clone();
         let mut voters: BTreeSet<NodeId> = metrics.membership_config.membership().voter_ids().map(NodeId).collect();
         if voters.remove(&node) {
@@ -74,18 +74,20 @@ impl Consensus {
             let next: BTreeSet<u64> = next.iter().map(|node| node.0).collect();
             let change = self.raft.change_membership(next, true);
             if !matches!(tokio::time::timeout_at(deadline, change).await, Ok(Ok(_))) {
-                tracing::debug!(target: "cluster", %node, "could not remove a leaving member from the voters");
+                tracing::debug!(target: "cluster", %node, "failed to demote departing voter");
             }
         }
         self.is_changing.store(false, Ordering::Release);
     }
 
-    /// Hands over the leader's role to the other voters. Returns the node that should lead next; `None` if none can.
+    /// Hands over leadership by removing this node from the voter set. Returns the intended successor, or `None` if the
+    /// handover is not possible.
     pub(crate) async fn hand_over(&self) -> Option<NodeId> {
-        // No other change may come between.
+        // Exclude concurrent configuration changes.
         if self.is_changing.swap(true, Ordering::AcqRel) {
             return None;
         }
+
         let metrics = self.raft.metrics().borrow().clone();
         let voters: BTreeSet<NodeId> = metrics.membership_config.membership().voter_ids().map(NodeId).collect();
         let members: BTreeSet<NodeId> = self.machine().members().keys().copied().collect();
@@ -100,6 +102,7 @@ impl Consensus {
             let left: BTreeSet<NodeId> = voters.intersection(&others).copied().collect();
             next_voters(successor, &others, &ready, &left).unwrap_or(left)
         });
+
         let handed = match (successor, next) {
             (Some(successor), Some(next)) => {
                 let next: BTreeSet<u64> = next.iter().map(|node| node.0).collect();
@@ -107,7 +110,7 @@ impl Consensus {
                 match tokio::time::timeout(HANDOVER_TIMEOUT, change).await {
                     Ok(Ok(_)) => Some(successor),
                     Ok(Err(error)) => {
-                        tracing::debug!(target: "cluster", %error, "could not hand over the leader's role");
+                        tracing::debug!(target: "cluster", %error, "failed to hand over leadership");
                         None
                     }
                     Err(_) => None,
@@ -115,6 +118,7 @@ impl Consensus {
             }
             _ => None,
         };
+        // After a successful handover, this node must make no further changes.
         self.is_changing.store(handed.is_some(), Ordering::Release);
         handed
     }
@@ -134,6 +138,7 @@ impl Consensus {
 
     fn next_change(&self) -> Option<Change> {
         let metrics = self.raft.metrics().borrow().clone();
+        // Only the leader has replication metrics.
         metrics.replication.as_ref()?;
         let membership = metrics.membership_config.membership();
         let configured: BTreeSet<u64> = membership.nodes().map(|(node, _)| *node).collect();
@@ -142,12 +147,14 @@ impl Consensus {
         if let Some(new) = members.iter().find(|node| !configured.contains(&node.0)) {
             return Some(Change::Add(new.0));
         }
+
         let mut ready = self.ready(&members);
         ready.insert(self.me);
         let voters: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
         if let Some(next) = next_voters(self.me, &members, &ready, &voters) {
             return Some(Change::Vote(next.iter().map(|node| node.0).collect()));
         }
+
         let gone = configured.iter().copied();
         let gone: BTreeSet<u64> = gone
             .filter(|node| !members.contains(&NodeId(*node)) && !voters.contains(&NodeId(*node)))
@@ -155,7 +162,7 @@ impl Consensus {
         (!gone.is_empty()).then_some(Change::Remove(gone))
     }
 
-    /// Members that answer the leader and have caught up.
+    /// Returns the other members that are responsive and have caught up with the log.
     fn ready(&self, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics().borrow().clone();
         let Some(replication) = &metrics.replication else {

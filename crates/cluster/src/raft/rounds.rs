@@ -1,5 +1,5 @@
-//! Heartbeat rounds that a majority has acknowledged, and when they were sent. The leader's own lease is counted from
-//! them. openraft reports the age only as of its own last check, so it is tracked here.
+//! Tracks the send times of acknowledged heartbeat rounds, from which the leader's own lease is measured. openraft's
+//! equivalent metric is unsuitable, because it reports an age as of its last internal check.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -7,18 +7,19 @@ use parking_lot::Mutex;
 
 use crate::lease::{Micros, NEVER};
 
+/// The term and send time of the latest round that each node has acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct Rounds(Mutex<HashMap<u64, (u64, Micros)>>);
 
 impl Rounds {
-    /// Records that a node has acknowledged this leader. The request was sent at `sent`.
+    /// Records that `node` has acknowledged a request sent at `sent`.
     pub(super) fn acknowledged(&self, node: u64, term: u64, sent: Micros) {
         let mut rounds = self.0.lock();
         let last = rounds.entry(node).or_insert((term, sent));
         *last = (*last).max((term, sent));
     }
 
-    /// Returns when the last round was sent that a node has acknowledged in this term.
+    /// Returns the send time of the last round that `node` acknowledged in `term`.
     pub(super) fn last(&self, node: u64, term: u64) -> Micros {
         let rounds = self.0.lock();
         rounds
@@ -27,7 +28,7 @@ impl Rounds {
             .map_or(NEVER, |(_, sent)| *sent)
     }
 
-    /// Returns when the newest round was sent that a majority of each of these sets of voters has acknowledged.
+    /// Returns the send time of the latest round acknowledged by a majority in every voter set.
     pub(super) fn quorum(&self, me: u64, term: u64, voters: &[BTreeSet<u64>], now: Micros) -> Micros {
         let of_one = |voters: &BTreeSet<u64>| {
             let last = |node: &u64| if *node == me { now } else { self.last(*node, term) };
@@ -38,7 +39,7 @@ impl Rounds {
         voters.iter().map(of_one).min().unwrap_or(NEVER)
     }
 
-    /// Forgets the nodes that are gone.
+    /// Removes the nodes that are no longer in the configuration.
     pub(super) fn keep(&self, is_there: impl Fn(u64) -> bool) {
         self.0.lock().retain(|node, _| is_there(*node));
     }

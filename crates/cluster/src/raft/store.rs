@@ -11,10 +11,10 @@ use super::log::Log;
 use super::{Entry, LogId, Membership, StorageError, Types};
 use crate::state::{Change, Image, Machine, Outcome};
 
-/// Callback for changes, in their order. Must return at once: the Raft log waits.
+/// Callback that receives state changes in log order. Blocks Raft, so it must return promptly.
 pub(crate) type Watcher = Arc<dyn Fn(&Machine, &[Change]) + Send + Sync>;
 
-/// The replicated state, as far as the log was applied.
+/// The replicated state as of the last applied log entry.
 pub(super) struct Store {
     state: RwLock<State>,
     applied: watch::Sender<u64>,
@@ -32,7 +32,6 @@ struct State {
 }
 
 impl Store {
-    /// Creates the store for a log.
     pub(super) fn new(log: Log, watcher: Watcher) -> Arc<Self> {
         Arc::new(Self {
             state: RwLock::default(),
@@ -43,20 +42,20 @@ impl Store {
         })
     }
 
-    /// Returns the replicated state, locked. Release it at once: the Raft log waits.
+    /// Locks the replicated state. Release the guard promptly, since it blocks Raft from applying entries.
     pub(super) fn machine(&self) -> impl std::ops::Deref<Target = Machine> {
         RwLockReadGuard::map(self.state.read(), |state| &state.machine)
     }
 
-    /// Returns a copy of the replicated state, and the index of the last log entry applied to it.
+    /// Returns the last applied log index and a copy of the state at that index.
     pub(super) fn copy(&self) -> (u64, Machine) {
         let state = self.state.read();
         let index = state.applied.map_or(0, |applied| applied.index);
         (index, state.machine.clone())
     }
 
-    /// Returns the index of the last applied entry, and the index up to which the log can be purged once a snapshot has
-    /// reached the first one.
+    /// Returns the last applied index, which a snapshot must cover, and the index up to which the log can then be
+    /// purged.
     pub(super) fn purgeable(&self) -> Option<(u64, u64)> {
         let state = self.state.read();
         let (applied, bytes) = (state.applied?.index, state.machine.weight());
@@ -64,7 +63,7 @@ impl Store {
         Some((applied, self.log.purgeable(bytes)?.min(applied)))
     }
 
-    /// Returns the current state as a snapshot, which is not stored. `None` while no entry was applied.
+    /// Builds a snapshot of the current state on demand. Returns `None` if no entry has been applied yet.
     fn snapshot(&self) -> Option<Snapshot<Types>> {
         let state = self.state.read();
         let applied = state.applied?;
@@ -83,7 +82,7 @@ impl Store {
         self.state.read().applied.map(|applied| applied.leader_id.term)
     }
 
-    /// Returns the index of the last applied entry, as a value that can be watched.
+    /// Subscribes to the last applied log index.
     pub(super) fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
@@ -105,7 +104,7 @@ impl Store {
             }
         };
         state.applied = Some(entry.log_id);
-        // While the state is locked: a reader that also gets the changes then misses none.
+        // Notify under the lock, so that a watcher cannot miss a change between reading the state and subscribing.
         if !changes.is_empty() {
             (self.watcher)(&state.machine, &changes);
         }
@@ -173,14 +172,14 @@ impl RaftStateMachine<Types> for Applier {
         Ok(())
     }
 
-    /// Returns the current state. A stored snapshot would double the memory use and be out of date.
+    /// Returns the current state. Storing a snapshot would double memory usage and only provide staler data.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
         Ok(self.0.snapshot())
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Applier {
-    /// Tells openraft how much of the log it may purge.
+    /// Builds a snapshot, which is not stored and serves only to let openraft purge the log.
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
         let nothing = Snapshot {
             meta: SnapshotMeta::default(),

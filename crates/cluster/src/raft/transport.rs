@@ -1,4 +1,4 @@
-//! Transport for Raft requests: over the links, or over a simulated network in tests.
+//! Transport abstraction for Raft RPCs, backed by the links in production and by a simulated network in tests.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::{NodeId, message_kind};
 
 /// Sends one node's Raft requests to other nodes.
 pub(crate) trait RaftTransport: Send + Sync + 'static {
-    /// Id of the sending node.
+    /// Returns the local node's ID.
     fn node(&self) -> NodeId;
 
-    /// Sends a request to a node, whatever its group is, and waits for the answer until the timeout.
+    /// Sends a request to a peer regardless of its group, and waits up to `timeout` for the response.
     fn call(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, CallError>>;
 }
 

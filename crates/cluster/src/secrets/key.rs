@@ -1,29 +1,29 @@
-//! Key for secrets in the database, and the format of encrypted data.
+//! The encryption key and the ciphertext format for stored secrets.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha2::{Digest, Sha256};
 
-/// A key for AES-256-GCM (NIST SP 800-38D). Only [`SecretKey::reveal`] shows it.
+/// An AES-256-GCM key (NIST SP 800-38D). The key material is exposed only through [`SecretKey::reveal`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretKey([u8; 32]);
 
-/// Public ID of a key: the first bytes of its hash.
+/// A key's non-secret identifier, taken from the start of its hash.
 pub type KeyId = [u8; 4];
 
-/// Format version. Encrypted data has this byte, the key ID, the nonce, and the ciphertext with its tag.
+/// First byte of encrypted data, followed by the key ID, nonce, ciphertext and tag.
 const FORMAT_VERSION: u8 = 1;
 const ID_BYTES: usize = 4;
 const HEAD_BYTES: usize = 1 + ID_BYTES + NONCE_LEN;
 const TAG_BYTES: usize = 16;
 
-/// Reason why data cannot be decrypted.
+/// Reasons why decryption can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DecryptError {
-    /// Encrypted with another key.
+    /// The data was encrypted with a different key.
     OtherKey(KeyId),
-    /// Changed, moved from another context, or in an unknown format.
+    /// The data has been modified, belongs to another context or has an unknown format.
     Damaged,
 }
 
@@ -34,27 +34,27 @@ impl SecretKey {
         Self(base::random::bytes())
     }
 
-    /// Parses 64 hexadecimal digits, the output of `openssl rand -hex 32`; none if the text is not valid.
+    /// Parses 64 hexadecimal digits, as printed by `openssl rand -hex 32`. Returns `None` for any other input.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = HEXLOWER_PERMISSIVE.decode(text.trim().as_bytes()).ok()?;
         bytes.try_into().ok().map(Self)
     }
 
-    /// Key as hexadecimal digits.
+    /// Returns the key material in hexadecimal.
     #[must_use]
     pub fn reveal(&self) -> String {
         HEXLOWER.encode(&self.0)
     }
 
-    /// Public ID of the key.
+    /// Returns the key's ID, which is safe to store and log.
     #[must_use]
     pub fn id(&self) -> KeyId {
         let hash = Sha256::digest([b"hearth secret key\0".as_slice(), &self.0].concat());
         [hash[0], hash[1], hash[2], hash[3]]
     }
 
-    /// Derives another secret from the key, for one purpose (HKDF, RFC 5869). The key cannot be computed from it.
+    /// Derives an independent secret for `purpose` using HKDF (RFC 5869). The key cannot be recovered from it.
     #[must_use]
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         let mut derived = [0; 32];
@@ -62,7 +62,7 @@ impl SecretKey {
         let filled = key
             .expand(&[purpose.as_bytes()], HKDF_SHA256)
             .and_then(|derivation| derivation.fill(&mut derived));
-        filled.expect("32 bytes are the length of one SHA-256 hash");
+        filled.expect("output length matches SHA-256");
         derived
     }
 
@@ -70,13 +70,13 @@ impl SecretKey {
         RandomizedNonceKey::new(&AES_256_GCM, &self.0).expect("AES-256 keys have 32 bytes")
     }
 
-    /// Encrypts data for one context.
+    /// Encrypts data, with `context` as the associated data.
     pub(super) fn seal(&self, context: &str, text: &[u8]) -> Vec<u8> {
         let mut body = text.to_vec();
         let nonce = self
             .aead()
             .seal_in_place_append_tag(Aad::from(context.as_bytes()), &mut body)
-            .expect("secrets are shorter than the limit of AES-GCM");
+            .expect("secrets are within the AES-GCM size limit");
         let mut sealed = vec![FORMAT_VERSION];
         sealed.extend(self.id());
         sealed.extend(nonce.as_ref());
@@ -84,7 +84,7 @@ impl SecretKey {
         sealed
     }
 
-    /// Decrypts data that was encrypted for this context.
+    /// Decrypts data that was encrypted with the same `context`.
     pub(super) fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, DecryptError> {
         let id = id_of(sealed).ok_or(DecryptError::Damaged)?;
         if id != self.id() {
@@ -101,7 +101,7 @@ impl SecretKey {
     }
 }
 
-/// ID of the key that encrypted this data; none if it is not encrypted.
+/// Returns the ID of the key used to encrypt `sealed`, or `None` if it is not in the ciphertext format.
 pub(super) fn id_of(sealed: &[u8]) -> Option<KeyId> {
     let is_long_enough = sealed.len() >= HEAD_BYTES + TAG_BYTES;
     let id = sealed.get(1..=ID_BYTES)?.try_into().ok()?;
@@ -124,7 +124,7 @@ mod tests {
             assert_ne!(
                 sealed,
                 key.seal("property ldap.password", text.as_bytes()),
-                "no nonce is used twice"
+                "nonces should not be reused"
             );
             assert_eq!(key.open("property ldap.user", &sealed), Err(DecryptError::Damaged));
             assert_eq!(
@@ -139,7 +139,7 @@ mod tests {
             assert!(key.open("property ldap.password", &sealed[..sealed.len() - 1]).is_err());
         }
         assert_eq!(key.open("", b""), Err(DecryptError::Damaged));
-        assert_eq!(id_of(b"12345678901234567890"), None, "what was written before");
+        assert_eq!(id_of(b"12345678901234567890"), None, "legacy plaintext has no key ID");
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! The key that encrypts secrets in the database. It comes from the configuration, or from a file in the data directory
-//! that is created when the key is first needed. A replaced file is retired: it stays next to the new one as
-//! `secret.key.<key ID>.old`.
+//! Stores the encryption key and shares it with peers.
+//!
+//! The key comes from the configuration, or from a file in the data directory that is created on first use. A replaced
+//! file is *retired*: it is kept next to the new one as `secret.key.<key ID>.old`.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -27,16 +28,16 @@ use crate::{
     secrets::{KeyId, KeyStore, Sealing, SecretKey},
 };
 
-/// Loads and stores the key for secrets on this server.
+/// This node's encryption key store.
 #[derive(Clone)]
 pub struct KeyFile {
     configured: Option<SecretKey>,
     path: PathBuf,
-    /// The lock also serialises access to the file.
+    /// The cached key. The lock also serializes access to the file.
     current: Arc<Mutex<Current>>,
-    /// The cluster, whose other servers may have the key.
+    /// Used to request the key from peers.
     cluster: Arc<OnceLock<Weak<Cluster>>>,
-    /// Whether this server is starting, and could not ask its cluster for the key yet.
+    /// Set during startup, until this node has had a chance to request the key from its peers.
     is_awaited: Arc<AtomicBool>,
 }
 
@@ -48,7 +49,7 @@ struct Current {
     is_unsaved: bool,
 }
 
-/// Asks a server for the key with this ID. The response is in hexadecimal, or `None` if the server lacks the key.
+/// Requests the key with this ID from a peer. The response is the key in hexadecimal, or `None` if the peer lacks it.
 #[derive(Serialize, Deserialize)]
 struct AskKey(KeyId);
 
@@ -56,11 +57,11 @@ base::rpc::requests! {
     "hearth.secret_key": AskKey => Option<String>;
 }
 
-/// Timeout for asking the other servers.
+/// Timeout for key requests to peers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl KeyFile {
-    /// The key that the configuration has in hexadecimal, or else the one in this file.
+    /// Creates a store that uses the `configured` hexadecimal key if there is one, and the file at `path` otherwise.
     #[must_use]
     pub fn new(configured: Option<&str>, path: PathBuf) -> Self {
         Self {
@@ -72,20 +73,21 @@ impl KeyFile {
         }
     }
 
-    /// Encryption with this key, for the secrets in a database.
+    /// Returns a `Sealing` that uses this store to encrypt the secrets in `storage`.
     #[must_use]
     pub fn sealing(&self, storage: &Storage) -> Sealing {
         Sealing::new(storage.clone(), Arc::new(self.clone()))
     }
 
-    /// Prepares it for a server. If the key is missing, [`crate::secrets::KeyWatch`] reports that after it has asked the cluster.
+    /// Prepares the store for a starting server, so that a missing key is not reported until
+    /// [`crate::secrets::KeyWatch`] has queried the cluster.
     #[must_use]
     pub fn of_server(self) -> Self {
         self.is_awaited.store(true, Ordering::Relaxed);
         self
     }
 
-    /// Ends the startup phase in which a missing key is no fault. Returns `false` if it had already ended.
+    /// Ends the startup phase in which a missing key is tolerated. Returns `false` if it had already ended.
     pub(super) fn stop_awaiting(&self) -> bool {
         self.is_awaited.swap(false, Ordering::Relaxed)
     }
@@ -102,7 +104,7 @@ impl KeyFile {
         handlers.register(move |_, AskKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
     }
 
-    /// Allows asking the other servers of this cluster.
+    /// Enables fetching the key from peers in `cluster`.
     pub fn join(&self, cluster: &Arc<Cluster>) {
         let _ = self.cluster.set(Arc::downgrade(cluster));
     }
@@ -143,14 +145,14 @@ impl KeyFile {
     fn save(&self, key: &SecretKey) -> Result<(), Text> {
         let retired = match self.stored() {
             Ok(Some(old)) if old == *key => return Ok(()),
-            _ if self.configured.is_some() => return Err(text!("the configuration sets another key (secret_key)")),
+            _ if self.configured.is_some() => return Err(text!("the configuration specifies a different key (secret_key)")),
             Ok(Some(old)) => Some(self.retired_path(old.id())),
             Ok(None) => None,
             // An unreadable file may still hold the only copy of a key.
             Err(_) => Some(self.retired_path(base::random::bytes())),
         };
         self.write(key, retired.as_deref())
-            .map_err(|error| text!("{file} cannot be written: {error}", file = self.path.display()))
+            .map_err(|error| text!("failed to write {file}: {error}", file = self.path.display()))
     }
 
     /// Writes the key file, after moving the existing one to `retired`.
@@ -203,8 +205,8 @@ impl KeyStore for KeyFile {
         Ok(())
     }
 
-    /// Uses the key even if it cannot be stored, because this node may be the one that sends the cluster's webhooks and
-    /// makes its backups. [`crate::secrets::KeyWatch`] retries, and reports the error.
+    /// Uses the key even if it cannot be stored, because this node may be responsible for the cluster's webhooks and
+    /// backups. [`crate::secrets::KeyWatch`] retries the write and reports the error.
     fn adopt(&self, key: &SecretKey) -> Result<(), Text> {
         let mut current = self.current.lock();
         current.is_unsaved = self.save(key).is_err();
@@ -233,11 +235,11 @@ impl KeyStore for KeyFile {
     fn is_lost(&self, id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Some(cluster) = self.cluster.get().and_then(Weak::upgrade) else {
-                // A command without a server.
+                // A CLI command has no cluster connection, so it cannot query running nodes.
                 return running.is_empty();
             };
             let status = cluster.status();
-            // In a cluster, only the senior node replaces the key, so that there are not two new ones.
+            // Only the leader may replace the key, so that two nodes do not each create one.
             if status.senior.is_some_and(|senior| senior != status.node) {
                 return false;
             }
@@ -247,7 +249,7 @@ impl KeyStore for KeyFile {
                 .filter(|node| *node != status.node)
                 .collect();
             let count = others.len();
-            // A server outside of the cluster cannot be asked, so it may have the key.
+            // A node outside the cluster cannot be queried, and must be assumed to have the key.
             let answers = cluster.call(Targets::These(others), &AskKey(id), Some(TIMEOUT)).await;
             let without_key = answers.iter().filter(|(_, answer)| matches!(answer, Ok(None)));
             without_key.count() == count
@@ -260,7 +262,7 @@ impl KeyStore for KeyFile {
 
     fn location(&self) -> String {
         match self.configured {
-            Some(_) => "secret_key of the configuration".to_owned(),
+            Some(_) => "secret_key in the configuration file".to_owned(),
             None => self.path.display().to_string(),
         }
     }
@@ -270,12 +272,13 @@ fn read(path: &Path) -> Result<Option<SecretKey>, Text> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(text!("{file} cannot be read: {error}", file = path.display())),
+        Err(error) => return Err(text!("failed to read {file}: {error}", file = path.display())),
     };
     match SecretKey::parse(&text) {
         Some(key) => Ok(Some(key)),
         None => Err(text!(
-            "{file} contains no valid key (64 hexadecimal digits): copy the file from a server that has the key",
+            "{file} does not contain a valid key (64 hexadecimal digits): copy the file from a node that has the \
+             key",
             file = path.display()
         )),
     }

@@ -1,18 +1,16 @@
-//! Encryption of secrets in the database. The key is kept outside of it, so a copy of the database reveals no secrets.
+//! Encryption of secrets at rest. The encryption key is stored outside the database, so a database dump reveals no
+//! secrets.
 //!
-//! All servers that share a database need the same key. Its ID, a part of its hash, is in the database. So no second
-//! key is created, and a wrong one is detected at once.
+//! All nodes that share a database need the same key. The database records the key's ID, a prefix of its hash, which
+//! prevents a second key from being created and exposes a mismatch immediately.
 //!
-//! Invariants: data is only ever encrypted with the key whose ID is registered in the database, and a key file is never
-//! overwritten. A server with any other key fetches the registered one and retires its own.
+//! **Invariants:** data is only ever encrypted with the key whose ID is registered in the database, and a key file is
+//! never overwritten. A node with any other key fetches the registered one and retires its own.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | encrypting and decrypting; finding or creating the key | here |
-//! | the key, and the format of encrypted data | `key` |
-//! | the file with the key, and its way to other nodes | `key_file` |
-//! | the periodic check that fetches the key and drives readiness | `watch` |
-//! | the secret for login tokens | `token_pepper` |
+//! - `key`: the key type and ciphertext format.
+//! - `key_file`: key storage on disk and distribution to peers.
+//! - `watch`: the periodic check that fetches the key and drives readiness.
+//! - `token_pepper`: the derived secret for login tokens.
 
 mod key;
 mod key_file;
@@ -22,7 +20,7 @@ mod watch;
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures, so that they are not compiled again in every calling crate.
 use async_recursion::async_recursion as boxed;
 use futures_util::future::BoxFuture;
 use i18n::{Text, text};
@@ -36,13 +34,13 @@ pub use key_file::KeyFile;
 pub use token_pepper::KeyPepper;
 pub use watch::{KeyStatus, KeyWatch};
 
-/// Reason why a secret cannot be encrypted or decrypted.
+/// Errors from encrypting or decrypting a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
-    /// The key is missing or wrong, or the data is damaged. The text says what to do.
+    /// The key is missing or wrong, or the data is corrupt. The message explains how to fix it.
     #[error("{0}")]
     Key(Text),
-    /// The database has failed.
+    /// A database query failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -52,21 +50,22 @@ pub enum SealError {
 pub struct Sealing {
     storage: Storage,
     key_store: Arc<dyn KeyStore>,
-    /// Lets one task of this process create a key at a time.
+    /// Serializes key creation within this process.
     creation: Arc<Semaphore>,
 }
 
-/// Storage for the key, outside of the database.
+/// Stores the encryption key outside the database. Errors are clauses to be embedded in a message for the
+/// administrator.
 pub trait KeyStore: Send + Sync {
-    /// Returns the key, if there is one. The error is a clause for the operator.
+    /// Returns the current key, if there is one.
     fn load(&self) -> Result<Option<SecretKey>, Text>;
 
-    /// Like [`Self::load`], but bypasses any cache: an operator may have replaced the key.
+    /// Like [`Self::load`], but bypasses any cache in case an administrator has replaced the key.
     fn reload(&self) -> Result<Option<SecretKey>, Text> {
         self.load()
     }
 
-    /// Stores the key durably. The error is a clause for the operator.
+    /// Stores the key durably.
     fn store(&self, key: &SecretKey) -> Result<(), Text>;
 
     /// Switches to a key that [`Self::fetch`] returned. Another copy exists, so this one need not be durable.
@@ -74,40 +73,41 @@ pub trait KeyStore: Send + Sync {
         self.store(key)
     }
 
-    /// Looks for the key with this ID among this server's retired keys and on the other cluster nodes.
+    /// Looks for the key with this ID among this node's retired keys and on its peers.
     fn fetch(&self, id: KeyId) -> BoxFuture<'_, Option<SecretKey>>;
 
-    /// Whether this server has a key file, as opposed to no key or one set in the configuration.
+    /// Returns whether this node has a key file, as opposed to no key or one set in the configuration.
     fn has_file(&self) -> bool {
         false
     }
 
-    /// Whether none of the running servers has the key with this ID. They are given by node ID, and include this one if
-    /// it is a server. By default, each of them may have it.
+    /// Returns whether the key is known to be absent from all `running` nodes. The list includes this process if it is
+    /// a node. The default assumes that any running node may have the key.
     fn is_lost(&self, _id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(running.is_empty()))
     }
 
-    /// Whether this server is about to get the key from its cluster. Until then, the missing key is no fault.
+    /// Returns whether this node is still waiting to fetch the key from its peers, in which case a missing key is not
+    /// yet an error.
     fn is_awaited(&self) -> bool {
         false
     }
 
-    /// Location of the key, for the operator.
+    /// Describes where the key is stored, for use in messages.
     fn location(&self) -> String;
 }
 
-/// Implementation without storage for a key.
+/// A key store that holds no key and cannot store one.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoKeyStore;
 
 /// Name under which the key ID is registered in [`storage::Secrets`].
 pub const KEY_ID_NAME: &str = "sealing.key_id";
-/// Time without a heartbeat after which a server does not count as running. It may be restarting until then.
+/// Heartbeat age at which a node no longer counts as running. Long enough to cover a restart.
 const SILENT_MILLIS: i64 = 60_000;
 
 impl Sealing {
-    /// Encryption with the key in this store.
+    /// Creates an instance that keeps the key in `key_store` and registers its ID in `storage`.
     #[must_use]
     pub fn new(storage: Storage, key_store: Arc<dyn KeyStore>) -> Self {
         Self {
@@ -122,41 +122,41 @@ impl Sealing {
         self.key_store.is_awaited()
     }
 
-    /// Encrypts data for one context. Creates the key if there is none.
+    /// Encrypts data and binds it to `context`, creating the key if there is none.
     ///
     /// # Errors
-    /// If the required key is missing; the error says what to do.
+    /// Fails if the registered key is unavailable and cannot be replaced.
     #[crate::secrets::boxed]
     pub async fn seal(&self, context: &str, text: &[u8]) -> Result<Vec<u8>, SealError> {
         let key = match self.find().await {
             Ok(Some(key)) => key,
             Ok(None) => self.find_or_create().await?,
-            // A lost key can be replaced once no data is left that it encrypted.
+            // A lost key can be replaced once no stored data depends on it.
             Err(error @ SealError::Key(_)) => self.replace_unused_key().await?.ok_or(error)?,
             Err(error) => return Err(error),
         };
         Ok(key.seal(context, text))
     }
 
-    /// Checks whether data can be encrypted here.
+    /// Checks that this node is able to encrypt data.
     ///
     /// # Errors
-    /// If the required key is missing; the error says what to do.
+    /// Fails if the registered key is unavailable and cannot be replaced.
     #[crate::secrets::boxed]
     pub async fn can_seal(&self) -> Result<(), SealError> {
         match self.find().await {
             Ok(_) => Ok(()),
-            // A new key will then be created.
+            // `seal` would replace the key.
             Err(SealError::Key(_)) if self.replaceable_id().await?.is_some() => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Names the encrypted values that an operator must remove before a lost key is replaced. Tokens are not listed,
-    /// because users get new ones by logging in.
+    /// Lists the encrypted values that an administrator must remove before a lost key can be replaced. Tokens are
+    /// omitted, because users get new ones by logging in.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on database errors.
     #[crate::secrets::boxed]
     pub async fn encrypted_values(&self) -> Result<Vec<String>, SealError> {
         let mut names = Vec::new();
@@ -180,8 +180,8 @@ impl Sealing {
         Ok(names)
     }
 
-    /// Returns the registered key's ID if that key may be replaced: no value is encrypted with it, and no running server
-    /// has it.
+    /// Returns the registered key's ID if it can be replaced, meaning that no value is encrypted with it and no running
+    /// node has it.
     async fn replaceable_id(&self) -> Result<Option<KeyId>, SealError> {
         let Some(id) = self.registered_id().await? else {
             return Ok(None);
@@ -189,8 +189,8 @@ impl Sealing {
         if !self.encrypted_values().await?.is_empty() {
             return Ok(None);
         }
-        // A key file left over from another database does not mean that this database's key is lost: the server that
-        // has it may simply start later. Replacing it would invalidate every token.
+        // A key file left over from another database does not mean that this database's key is lost: the node that has
+        // it may simply start later. Replacing it would invalidate every token.
         if self.key_store.has_file() && self.storage.secrets().has_dependent_tokens().await? {
             return Ok(None);
         }
@@ -201,11 +201,11 @@ impl Sealing {
         Ok(self.key_store.is_lost(id, running).await.then_some(id))
     }
 
-    /// Replaces the key that the database needs, if it is lost and nothing is encrypted with it. Uses the key of this
-    /// server, if it has one. Returns `None` if the key must not be replaced.
+    /// Replaces the registered key if it is lost and nothing is encrypted with it, using this node's own key if it has
+    /// one. Returns `None` if the key must not be replaced.
     ///
     /// # Errors
-    /// If the new key cannot be stored, or the database fails.
+    /// Fails if the new key cannot be stored, or on database errors.
     #[crate::secrets::boxed]
     pub async fn replace_unused_key(&self) -> Result<Option<SecretKey>, SealError> {
         match self.replaceable_id().await? {
@@ -215,17 +215,17 @@ impl Sealing {
     }
 
     async fn replace_lost_key(&self, id: KeyId) -> Result<SecretKey, SealError> {
-        let _turn = self.creation.acquire().await.expect("never closed");
+        let _turn = self.creation.acquire().await.expect("semaphore is never closed");
         // Another task may have replaced it meanwhile.
         if let Ok(Some(key)) = self.find().await {
             return Ok(key);
         }
-        // An unreadable key file may well hold the key.
+        // Give up if the key file is unreadable, since it may hold the missing key.
         self.key_store.load().map_err(SealError::Key)?;
         if self.storage.secrets().forget(KEY_ID_NAME, &id).await? {
             tracing::warn!(
                 key = HEXLOWER.encode(&id),
-                "replacing the encryption key, which no running server has; existing login tokens become invalid"
+                "replacing the encryption key because no running node has it; existing login tokens become invalid"
             );
         }
         match self.find().await? {
@@ -234,13 +234,13 @@ impl Sealing {
         }
     }
 
-    /// Decrypts data that was encrypted for this context.
+    /// Decrypts data that was encrypted with the same `context`.
     ///
     /// # Errors
-    /// If it cannot be decrypted; the error says what to do.
+    /// Fails if the key is unavailable or the data is corrupt.
     #[crate::secrets::boxed]
     pub async fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
-        let damaged = || SealError::Key(text!("it was changed in the database without the key"));
+        let damaged = || SealError::Key(text!("the encrypted value in the database is corrupt or has been tampered with"));
         let id = id_of(sealed).ok_or_else(damaged)?;
         let key = match self.key_store.load() {
             Ok(Some(key)) if key.id() == id => key,
@@ -254,26 +254,26 @@ impl Sealing {
         })
     }
 
-    /// Returns the key; none if nothing has been encrypted yet.
+    /// Returns the key, or `None` if none has been created yet.
     ///
     /// # Errors
-    /// If the key is missing, or it is not the one that the database needs. The error says what to do.
+    /// Fails if this node does not have the registered key and cannot fetch it.
     #[crate::secrets::boxed]
     pub async fn find(&self) -> Result<Option<SecretKey>, SealError> {
         if let Some(id) = self.registered_id().await? {
             return self.obtain(id).await.map(Some);
         }
         match self.key_store.load().map_err(SealError::Key)? {
-            // The key was provided by an operator, or is left over from another database.
+            // The key was provided by an administrator, or is left over from another database.
             Some(key) => self.register_key(&key).await.map(Some),
             None => Ok(None),
         }
     }
 
-    /// Checks that the required key is here. Changes nothing.
+    /// Checks that this node has the registered key, without fetching or changing anything.
     ///
     /// # Errors
-    /// If it is missing; the error says what to do.
+    /// Fails if the key is missing or does not match.
     #[crate::secrets::boxed]
     pub async fn check_key(&self) -> Result<(), SealError> {
         let stored = self.registered_id().await?;
@@ -289,7 +289,8 @@ impl Sealing {
         Ok(stored.and_then(|id| id.try_into().ok()))
     }
 
-    /// Returns the registered key, which has this ID. If this server has no key or a different one, fetches and adopts it.
+    /// Returns the registered key, identified by `id`. Fetches and adopts it if this node has no key or a different
+    /// one.
     async fn obtain(&self, id: KeyId) -> Result<SecretKey, SealError> {
         if let Ok(Some(key)) = self.key_store.load()
             && key.id() == id
@@ -309,16 +310,16 @@ impl Sealing {
         Ok(key)
     }
 
-    /// Returns the key, and creates it if there is none.
+    /// Returns the key, creating it if there is none.
     ///
     /// # Errors
-    /// If the key exists, but this server does not have it; the error says what to do.
+    /// Fails if a key is registered but unavailable on this node.
     #[crate::secrets::boxed]
     pub async fn find_or_create(&self) -> Result<SecretKey, SealError> {
         if let Some(key) = self.find().await? {
             return Ok(key);
         }
-        let _turn = self.creation.acquire().await.expect("never closed");
+        let _turn = self.creation.acquire().await.expect("semaphore is never closed");
         // Another task may have created it meanwhile.
         match self.find().await? {
             Some(key) => Ok(key),
@@ -326,23 +327,24 @@ impl Sealing {
         }
     }
 
-    /// Creates the key. If another server does the same at once, the first one wins.
+    /// Generates and registers a key. If several nodes race, the first to register wins.
     async fn create(&self) -> Result<SecretKey, SealError> {
         let key = SecretKey::generate();
-        // Stored before its ID is written to the database: an ID without a key would be useless.
+        // Persist the key first, so that the database never refers to a key that does not exist.
         self.key_store.store(&key).map_err(SealError::Key)?;
         let registered = self.register_key(&key).await?;
         if registered == key {
             tracing::info!(
                 key = HEXLOWER.encode(&key.id()),
                 location = self.key_store.location(),
-                "created the key for secrets; keep a copy of it, separate from the database backups"
+                "created the encryption key; back it up separately from the database"
             );
         }
         Ok(registered)
     }
 
-    /// Registers this key for all servers that share the database, unless another server was first. Returns the winner.
+    /// Registers this key for all nodes that share the database, unless another is already registered. Returns the
+    /// winner.
     async fn register_key(&self, key: &SecretKey) -> Result<SecretKey, SealError> {
         let stored = self
             .storage
@@ -351,14 +353,14 @@ impl Sealing {
             .await?;
         match stored.try_into() {
             Ok(id) => self.obtain(id).await,
-            Err(_) => Err(SealError::Key(text!("the key ID in the database is not valid"))),
+            Err(_) => Err(SealError::Key(text!("invalid key ID in the database"))),
         }
     }
 
     fn wrong_key(&self, key: &SecretKey, id: KeyId) -> SealError {
         SealError::Key(text!(
-            "it is encrypted with the key {id}, but this server has the key {own}: copy secret.key from a server that \
-             can read it to {location}",
+            "it is encrypted with key {id}, but this node has key {own}: copy secret.key from a node that has the \
+             correct key to {location}",
             id = HEXLOWER.encode(&id),
             own = HEXLOWER.encode(&key.id()),
             location = self.key_store.location()
@@ -368,8 +370,8 @@ impl Sealing {
     fn missing_key(&self, id: KeyId) -> SealError {
         let id = HEXLOWER.encode(&id);
         SealError::Key(text!(
-            "it is encrypted with the key {id}, which this server does not have: copy secret.key from the server that \
-             wrote it to {location}",
+            "it is encrypted with key {id}, which this node does not have: copy secret.key from the node that \
+             encrypted it to {location}",
             location = self.key_store.location()
         ))
     }

@@ -1,5 +1,5 @@
-//! Pepper of the clients' login tokens (XEP-0484). It is derived from the key for secrets, which is not in the
-//! database. So a copy of the database logs nobody in.
+//! Pepper for client login tokens (XEP-0484). It is derived from the encryption key, which is stored outside the
+//! database, so a database dump is not enough to log in.
 
 use std::sync::Arc;
 
@@ -8,28 +8,28 @@ use parking_lot::Mutex;
 
 use crate::secrets::{SealError, Sealing, SecretKey};
 
-/// Purpose of the derived secret. Another text makes all tokens invalid.
+/// Key derivation label. Changing it invalidates all tokens.
 const PURPOSE: &str = "login tokens";
 
-/// Derives the pepper from this server's key for secrets.
+/// Derives the pepper from this node's encryption key.
 #[derive(Clone)]
 pub struct KeyPepper {
     sealing: Sealing,
     state: Arc<Mutex<State>>,
 }
 
-/// Result of the last search for the key. With it, a login needs no query for the key, and works without the database.
+/// Cached result of the last key lookup, which saves a query per login and keeps working during a database outage.
 #[derive(Clone, Default)]
 enum State {
     #[default]
     Unknown,
     Found(SecretKey),
-    /// The database needs a key that this server does not have.
+    /// This node does not have the registered key.
     Missing,
 }
 
 impl KeyPepper {
-    /// The pepper from this key.
+    /// Creates a pepper that looks up the key on first use.
     #[must_use]
     pub fn new(sealing: Sealing) -> Self {
         Self {
@@ -38,18 +38,18 @@ impl KeyPepper {
         }
     }
 
-    /// Returns `false` while the database needs a key that this server lacks.
+    /// Returns `false` while this node lacks the registered key.
     #[must_use]
     pub fn is_available(&self) -> bool {
         !matches!(*self.state.lock(), State::Missing)
     }
 
-    /// The pepper for login tokens. `None` if this server lacks the key.
+    /// Returns the pepper for login tokens, or `None` if this node lacks the key.
     pub fn get(&self) -> BoxFuture<'_, Option<[u8; 32]>> {
         self.derive(PURPOSE)
     }
 
-    /// Records the result of a search for the key. While the key is missing, this server offers no tokens.
+    /// Caches the result of a key lookup. This node offers no tokens while the key is missing.
     pub(super) fn record(&self, found: &Result<Option<SecretKey>, SealError>) {
         *self.state.lock() = match found {
             Ok(Some(key)) => State::Found(key.clone()),
@@ -59,7 +59,8 @@ impl KeyPepper {
         };
     }
 
-    /// Derives a secret from the current key, without a query if the key is known. `None` if this server lacks the key.
+    /// Derives a secret from the current key, querying the database only if the key is not cached. Returns `None` if
+    /// this node lacks the key.
     #[crate::secrets::boxed]
     pub async fn derive(&self, purpose: &str) -> Option<[u8; 32]> {
         if self.known().is_none() {
@@ -87,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    /// Has a key of 64 equal digits.
+    /// A key store whose key is one hex digit repeated 64 times.
     struct Digits(&'static str);
 
     impl KeyStore for Digits {
@@ -108,11 +109,11 @@ mod tests {
         }
     }
 
-    /// Pepper of a server with this key and a database of its own.
+    /// Returns the pepper for this key, using a fresh database.
     async fn pepper(digit: &'static str) -> Option<[u8; 32]> {
         let storage = Storage::open(&Options::new("sqlite::memory:"))
             .await
-            .expect("a database");
+            .expect("in-memory database should open");
         let pepper = KeyPepper::new(Sealing::new(storage, Arc::new(Digits(digit))));
         pepper.get().await
     }

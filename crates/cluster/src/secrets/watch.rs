@@ -1,4 +1,4 @@
-//! Periodic check that this server has the database's encryption key.
+//! Periodic check that this node has the database's encryption key.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,14 +7,15 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::secrets::{KeyFile, KeyId, KeyPepper, KeyStore, SealError, Sealing, SecretKey};
 
-/// Check interval while all is well: another server may create or replace the key at any time.
+/// Check interval while the key is available. Another node may replace it at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Check interval otherwise.
+/// Check interval while the key is unavailable or has not been created yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a joining server may lack the key before that counts as a fault.
+/// Grace period during which a joining node may lack the key.
 const JOIN_TIME: Duration = Duration::from_secs(60);
 
-/// Fetches a missing key, picks up a key file that an operator copied in, and replaces a lost key that no data needs.
+/// Fetches a missing key, picks up a key file copied in by an administrator, and replaces a lost key that no data
+/// depends on.
 pub struct KeyWatch {
     key: KeyFile,
     sealing: Sealing,
@@ -25,19 +26,19 @@ pub struct KeyWatch {
     status: KeyStatus,
 }
 
-/// Whether this server has the database's encryption key.
+/// Whether this node has the database's encryption key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyStatus {
-    /// It has the key, or the database has none yet.
+    /// The node has the key, or none has been registered yet.
     Ready,
-    /// It is starting, and has yet to hear from the database or the cluster.
+    /// The node is starting and has yet to hear from the database or its peers.
     Awaited,
-    /// It lacks the key or cannot store it, for this reason.
+    /// The node lacks the key or cannot store it, for the given reason.
     Failed(Text),
 }
 
 impl KeyWatch {
-    /// Creates a watch that notifies `changed` whenever encrypted settings must be read again.
+    /// Creates a watch that notifies `changed` whenever encrypted properties must be reloaded.
     #[must_use]
     pub fn new(key: KeyFile, sealing: Sealing, pepper: KeyPepper, changed: Arc<Notify>) -> Self {
         Self {
@@ -51,7 +52,7 @@ impl KeyWatch {
         }
     }
 
-    /// Time to wait before the next [`Self::check`].
+    /// Returns the time to wait before the next [`Self::check`].
     #[must_use]
     pub fn interval(&self) -> Duration {
         if self.status == KeyStatus::Ready && self.last_id.is_some() {
@@ -61,7 +62,7 @@ impl KeyWatch {
         }
     }
 
-    /// Runs one check. During a database outage, the status stays as it was.
+    /// Runs one check. The status is left unchanged during a database outage.
     #[crate::secrets::boxed]
     pub async fn check(&mut self) -> KeyStatus {
         let is_joining = self.key.is_joining() && self.started.elapsed() < JOIN_TIME;
@@ -73,17 +74,17 @@ impl KeyWatch {
         }
         self.pepper.record(&found);
 
-        // Settings that cannot be decrypted are only logged once the wait is over.
+        // Reload when the grace period ends, because decryption failures were not logged until now.
         if !is_joining && self.key.stop_awaiting() {
             self.changed.notify_one();
         }
         let status = match &found {
             Ok(_) => match self.key.save_adopted() {
                 Ok(()) => KeyStatus::Ready,
-                Err(why) => KeyStatus::Failed(text!("this server cannot store the database's encryption key: {why}")),
+                Err(why) => KeyStatus::Failed(text!("this node cannot store the database's encryption key: {why}")),
             },
             Err(SealError::Key(_)) if self.key.is_awaited() => KeyStatus::Awaited,
-            Err(SealError::Key(why)) => KeyStatus::Failed(text!("this server cannot decrypt secret data: {why}")),
+            Err(SealError::Key(why)) => KeyStatus::Failed(text!("this node cannot decrypt secret data: {why}")),
             Err(SealError::Storage(_)) => return self.status.clone(),
         };
 
@@ -95,7 +96,7 @@ impl KeyWatch {
         if status != self.status {
             match (&self.status, &status) {
                 (_, KeyStatus::Failed(why)) => tracing::warn!("not ready: {why}"),
-                (KeyStatus::Failed(_), _) => tracing::info!("the encryption key is in place"),
+                (KeyStatus::Failed(_), _) => tracing::info!("encryption key is now available"),
                 _ => {}
             }
             self.status = status.clone();

@@ -1,5 +1,5 @@
-//! Commands for the replicated state, and their outcomes. They are sent over links and stored in logs: append to the
-//! enums, never reorder.
+//! State machine commands and their outcomes. These types are part of the wire and log formats, so enum variants may be
+//! appended but never reordered.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,117 +7,118 @@ use serde::{Deserialize, Serialize};
 use crate::NodeId;
 use crate::lease::ServerId;
 
-/// Number of a clustered cache. Fixed in the code that owns the cache, and never reused.
+/// Identifies a table in the clustered cache. IDs are assigned statically and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CacheId(pub u8);
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Node id.
+    /// The incarnation that was admitted.
     pub node: NodeId,
-    /// Server that the node runs on.
+    /// The server that the node runs on.
     pub server: ServerId,
-    /// Time of joining, by the clock of the node that admitted it, in microseconds since 1970, UTC.
+    /// Unix time of admission, in microseconds, by the admitting node's clock.
     pub joined_at_micros: i64,
 }
 
 /// A cache entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Node that owns the entry, which is removed when that node dies; `None` for a shared entry.
+    /// The owning node, whose death removes the entry, or `None` for a shared entry.
     pub owner: Option<NodeId>,
-    /// Stamp that distinguishes this entry from earlier ones under the same key.
+    /// Distinguishes this entry from earlier ones with the same key.
     pub stamp: u64,
-    /// Number of changes of this entry.
+    /// Orders successive versions of the same entry.
     pub seq: u64,
-    /// Expiry time in microseconds since 1970, UTC.
+    /// Expiry as Unix time in microseconds, or `None` if the entry never expires.
     pub expires_at_micros: Option<i64>,
-    /// Value.
+    /// The encoded value, which is opaque to the state machine.
     pub value: Bytes,
 }
 
-/// A command. Every command may be applied twice: a proposal that timed out may still be applied.
+/// A state machine command. Commands must tolerate being applied twice, because a proposal that timed out and was
+/// retried may still commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Add a member. This ends the membership of an earlier incarnation on the same server.
     Up(Member),
-    /// Remove a member that died or left. The entries that it owned are removed.
+    /// Remove a member that has died or left, along with its entries.
     Down(NodeId),
     /// Write an entry.
     Put(Put),
     /// Remove an entry.
     Remove(Remove),
-    /// Remove all entries that have expired by this time.
+    /// Remove all entries that have expired by this Unix time, in microseconds.
     Expire(i64),
     /// Set the size limits of a cache.
     Bound(CacheId, Bound),
-    /// Take a lock, or extend its lease.
+    /// Acquire a lock or extend its lease.
     Lock(LockRequest),
 }
 
-/// Size limits of a cache. When they are exceeded, the oldest shared entries are evicted. A write is refused if the
-/// entries owned by nodes alone would exceed them.
+/// Size limits for a cache. Exceeding them evicts the oldest shared entries, and a write is rejected if eviction cannot
+/// make enough room.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
-    /// Limit for the number of entries.
+    /// Maximum number of entries.
     pub entries: Option<u64>,
-    /// Limit for the bytes of keys and values.
+    /// Maximum total size of keys and values.
     pub bytes: Option<u64>,
 }
 
-/// Request to take a lock or to extend its lease. The token of a lock is the stamp of its entry. It is higher than the
-/// tokens of all earlier locks in this cache.
+/// Request to acquire a lock or extend its lease. The entry's stamp serves as the fencing token, and is higher than
+/// that of any earlier lock in the same cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockRequest {
-    /// Cache.
+    /// The cache that stores the lock.
     pub cache: CacheId,
-    /// Key.
+    /// The key to lock.
     pub key: Bytes,
-    /// Node that wants the lock.
+    /// The node requesting the lock.
     pub owner: NodeId,
-    /// Id of the request, to distinguish it from other requests of the same node.
+    /// Distinguishes this request from others by the same node.
     pub request: u64,
-    /// Minimum for the token, so that it is higher than in earlier groups.
+    /// Lower bound for the fencing token, which keeps tokens increasing across groups.
     pub token: u64,
-    /// End of the lease, in microseconds since 1970, UTC.
+    /// Lease expiry, as Unix time in microseconds.
     pub until_micros: i64,
 }
 
 /// Request to write an entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Put {
-    /// Cache.
+    /// The cache to write to.
     pub cache: CacheId,
-    /// Key.
+    /// The encoded key.
     pub key: Bytes,
-    /// New entry.
+    /// The entry to store.
     pub entry: Entry,
-    /// Condition for the write.
+    /// Precondition for the write.
     pub expect: Expect,
 }
 
-/// Condition for a write.
+/// Precondition for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {
-    /// No condition.
+    /// Write unconditionally.
     Anything,
-    /// The key is free, or has the same entry: same owner and same stamp.
+    /// The key is vacant, or holds an entry with the same owner and stamp.
     Free,
-    /// The key has an earlier state of the same entry: same owner, same stamp, lower `seq`.
+    /// The key holds an earlier version of the entry, with the same owner and stamp but a lower `seq`.
     Earlier,
-    /// The key has an entry with this stamp.
+    /// The key holds an entry with this stamp.
     Stamp(u64),
-    /// The key has an entry of this node with this stamp. It gets a new owner.
+    /// The key holds an entry with this owner and stamp. Used to transfer ownership.
     Of(NodeId, u64),
 }
 
 /// Request to remove an entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remove {
-    /// Cache.
+    /// The cache to remove the entry from.
     pub cache: CacheId,
-    /// Key.
+    /// The encoded key.
     pub key: Bytes,
     /// Owner that the entry must have.
     pub owner: Option<NodeId>,
@@ -128,49 +129,49 @@ pub struct Remove {
 /// Outcome of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The command was carried out, now or earlier.
+    /// The command has taken effect, possibly on an earlier attempt.
     Done,
-    /// The key has this other entry.
+    /// The key holds this conflicting entry.
     Taken(Entry),
-    /// The entry does not exist, or has a newer state.
+    /// The entry does not exist or has been superseded.
     Stale,
-    /// The node is not a member, or may never become one again.
+    /// The node is not a member, or is barred from rejoining.
     Refused,
     /// The cache is full of entries that must not be evicted.
     Full,
-    /// The lock is held, with this token.
+    /// The requester holds the lock, with this fencing token.
     Locked(u64),
 }
 
-/// A change made by a command. Changes are reported in their order.
+/// A state change caused by a command. Changes are reported in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// A member was added.
     Up(Member),
-    /// A member was removed, with all entries that it owned.
+    /// A member was removed, along with its entries.
     Down(NodeId),
     /// An entry was added or changed.
     Put(CacheId, Bytes, Entry),
     /// An entry was removed.
     Removed(CacheId, Bytes, Entry),
-    /// Everything may have changed: the state of another group was loaded, or a snapshot.
+    /// The entire state was replaced by a snapshot or by another group's state.
     Reset,
 }
 
 /// Commands that are applied together, in one log entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Commands, in their order.
+    /// The commands, in the order they are applied.
     pub commands: Vec<Command>,
 }
 
-/// Limit for the commands in a batch. Enough to make the overhead of a log entry small.
+/// Maximum number of commands in a batch. Enough to amortize the overhead of a log entry.
 pub(crate) const MAX_BATCH_COMMANDS: usize = 256;
-/// Limit for the bytes in a batch, so that several fit into a frame of the links.
+/// Maximum batch size, chosen so that several batches fit in one link frame.
 pub(crate) const MAX_BATCH_BYTES: usize = 256 * 1024;
 
 impl Command {
-    /// Approximate memory use in bytes.
+    /// Estimates the memory usage in bytes.
     pub(crate) fn memory(&self) -> usize {
         // Reference counters and allocation overhead of a `Bytes` value.
         const PIECE: usize = 48;
@@ -183,7 +184,7 @@ impl Command {
         size_of::<Self>() + pieces
     }
 
-    /// Approximate size on the wire in bytes.
+    /// Estimates the encoded size in bytes.
     pub(crate) fn weight(&self) -> usize {
         const HEADER: usize = 64;
         HEADER

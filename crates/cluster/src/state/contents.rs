@@ -1,4 +1,4 @@
-//! Entries of one cache, with their size, age and expiry.
+//! Storage for one cache, with size accounting and indexes for eviction and expiry.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use super::shards::Shards;
 use super::{Bound, Entry};
 use crate::NodeId;
 
-/// Size of some entries.
+/// Aggregate size of a set of entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Size {
     /// Number of entries.
     pub entries: u64,
-    /// Bytes of their keys and values.
+    /// Total length of their keys and values.
     pub bytes: u64,
 }
 
-/// Content of a cache.
+/// The entries and bookkeeping of one cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) shards: Shards,
     pub(super) bound: Bound,
-    /// Number of writes. It is the age of shared entries.
+    /// Total number of writes, which serves as a logical clock for ordering shared entries.
     pub(super) written: i64,
-    /// Highest stamp so far.
+    /// Highest stamp ever stored.
     pub(super) newest: u64,
     /// Number of evicted entries.
     pub(super) evicted: u64,
@@ -34,14 +34,15 @@ pub(super) struct Contents {
     /// Number of entries that each node owns. Nodes without entries are not in the map.
     owners: BTreeMap<NodeId, u64>,
     shared: Size,
-    /// Shared entries by age.
+    /// Keys of shared entries, oldest write first.
     ages: Order,
-    /// Entries by expiry time.
+    /// Keys of expiring entries, soonest first.
     due: Order,
 }
 
-/// Ages are consecutive numbers; expiry times are microseconds.
+/// Each eviction index chunk covers 1,024 consecutive writes.
 const AGES_PER_CHUNK_BITS: u32 = 10;
+/// Each expiry index chunk covers about four seconds.
 const MOMENTS_PER_CHUNK_BITS: u32 = 22;
 
 impl Default for Contents {
@@ -84,13 +85,13 @@ impl Contents {
         self.owners.get(&node).copied().unwrap_or(0)
     }
 
-    /// Writes an entry as the newest one.
+    /// Inserts or replaces an entry, making it the last to be evicted.
     pub(super) fn insert(&mut self, key: Bytes, entry: &Entry) {
         self.written += 1;
         self.insert_aged(key, entry, self.written);
     }
 
-    /// Writes an entry with a given age.
+    /// Inserts or replaces an entry at the given position in the eviction order.
     pub(super) fn insert_aged(&mut self, key: Bytes, entry: &Entry, age: i64) {
         self.remove(&key);
         self.newest = self.newest.max(entry.stamp);
@@ -126,12 +127,12 @@ impl Contents {
         }
     }
 
-    /// Returns the entry that expires first, and its expiry time.
+    /// Returns the expiry time and key of the entry that expires first.
     pub(super) fn first_due(&self) -> Option<&(i64, Bytes)> {
         self.due.first()
     }
 
-    /// Returns `true` if there is room for an entry, if shared entries are evicted.
+    /// Returns `true` if the entry would fit after evicting shared entries as needed.
     pub(super) fn has_room_for(&self, key: &[u8], entry: &Entry) -> bool {
         let mut owned = self.owned;
         if let Some(existing) = self.get(key).filter(|existing| existing.owner.is_some()) {
@@ -140,7 +141,7 @@ impl Contents {
         (owned + Size::of(&EntryRef::of(key, entry, 0))).fits(self.bound)
     }
 
-    /// Evicts the oldest shared entry if a limit is exceeded. The entry of the key `but` stays.
+    /// Evicts the oldest shared entry if a limit is exceeded, sparing the given key.
     pub(super) fn evict(&mut self, but: Option<&Bytes>) -> Option<(Bytes, Entry)> {
         if self.size().fits(self.bound) {
             return None;
@@ -152,6 +153,7 @@ impl Contents {
         Some((key, entry))
     }
 
+    /// Updates the sizes and indexes after an entry has been removed from its shard.
     fn forget(&mut self, entry: &EntryRef<'_>) {
         *self.size_mut(entry) -= Size::of(entry);
         if let Some(owner) = entry.owner
@@ -187,7 +189,7 @@ impl Size {
     }
 
     fn fits(self, bound: Bound) -> bool {
-        bound.entries.is_none_or(|most| self.entries <= most) && bound.bytes.is_none_or(|most| self.bytes <= most)
+        bound.entries.is_none_or(|max| self.entries <= max) && bound.bytes.is_none_or(|max| self.bytes <= max)
     }
 }
 

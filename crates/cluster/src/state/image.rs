@@ -1,4 +1,4 @@
-//! Snapshot of the replicated state: encoded in pieces that fit the links' frames, for a node that joins.
+//! Snapshots of the replicated state for joining nodes, encoded in chunks that each fit in a link frame.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,13 +7,13 @@ use super::contents::Contents;
 use super::{Bound, CacheId, Entry, EntryRef, Machine, Member};
 use crate::lease::Departed;
 
-/// A copy of the state. Copying is cheap; the state is encoded only when it is sent.
+/// A point-in-time copy of the state. It is cheap to create, and encoded only when sent.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Image(pub(crate) Machine);
 
-/// Limit for the bytes of a piece, unless a single entry is larger.
+/// Target chunk size. A chunk can exceed it by one entry.
 const PIECE_BYTES: usize = 512 * 1024;
-/// Limit for the bytes of a snapshot: ten times the largest planned cluster. A larger one is treated as invalid.
+/// Maximum snapshot size, ten times that of the largest planned cluster. Larger snapshots are rejected.
 const MAX_IMAGE_BYTES: usize = 4 << 30;
 
 #[derive(Serialize, Deserialize)]
@@ -21,12 +21,12 @@ enum Part {
     Members(Vec<Member>, Departed),
     /// Entries that are owned by nodes.
     Entries(CacheId, Vec<(Bytes, Entry)>),
-    /// Shared entries with their age.
+    /// Shared entries, each with its position in the eviction order.
     Shared(CacheId, Vec<(i64, Bytes, Entry)>),
     Cache(CacheId, Head),
 }
 
-/// Data of a cache besides its entries.
+/// A cache's limits and counters.
 #[derive(Serialize, Deserialize)]
 struct Head {
     bound: Bound,
@@ -36,7 +36,7 @@ struct Head {
 }
 
 impl Image {
-    /// Returns the encoded pieces, one after another.
+    /// Lazily encodes the snapshot as a sequence of chunks.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let members = self.0.members.values().cloned().collect();
         let head = encode(&Part::Members(members, self.0.departed.clone()));
@@ -58,7 +58,7 @@ fn encoded_size(entry: &EntryRef<'_>) -> usize {
     entry.key.len() + entry.value.len() + 32
 }
 
-/// Groups items of known size into pieces.
+/// Groups (size, item) pairs into chunks of about the target size.
 fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.peekable();
     std::iter::from_fn(move || {
@@ -82,7 +82,7 @@ impl Head {
     }
 }
 
-/// Builds a state from its pieces, in any order.
+/// Rebuilds the state from its chunks, which may arrive in any order.
 #[derive(Debug, Default)]
 pub(crate) struct ImageReader {
     machine: Machine,
@@ -90,7 +90,7 @@ pub(crate) struct ImageReader {
 }
 
 impl ImageReader {
-    /// Reads one piece. Returns `false` if it is invalid or the snapshot is too large.
+    /// Adds a chunk. Returns `false` if it is malformed or the snapshot is too large.
     pub(crate) fn take(&mut self, piece: &[u8]) -> bool {
         self.bytes += piece.len();
         if self.bytes > MAX_IMAGE_BYTES {
@@ -129,7 +129,7 @@ impl ImageReader {
 }
 
 fn encode(part: &Part) -> Vec<u8> {
-    postcard::to_allocvec(part).expect("plain data can be serialised")
+    postcard::to_allocvec(part).expect("serializing plain data cannot fail")
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::{Bound, CacheId, Change, Command, Entry, EntryRef, Expect, LockReques
 use crate::NodeId;
 use crate::lease::Departed;
 
-/// The replicated state: members and caches. Copying it is cheap.
+/// The replicated state, consisting of members and caches. Cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Machine {
     pub(super) members: BTreeMap<NodeId, Member>,
@@ -18,25 +18,25 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Returns the members by node id.
+    /// Returns the current members, keyed by node ID.
     #[must_use]
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.members
     }
 
-    /// Returns the former members, which may never be members again.
+    /// Returns the former members, which are barred from rejoining.
     #[must_use]
     pub fn departed(&self) -> &Departed {
         &self.departed
     }
 
-    /// Returns the entry of a key.
+    /// Looks up an entry, without checking whether it has expired.
     #[must_use]
     pub fn get(&self, cache: CacheId, key: &[u8]) -> Option<EntryRef<'_>> {
         self.caches.get(&cache)?.get(key)
     }
 
-    /// Returns all entries of a cache, in no order.
+    /// Returns all entries in a cache, in arbitrary order.
     pub fn entries(&self, cache: CacheId) -> impl Iterator<Item = EntryRef<'_>> {
         self.caches.get(&cache).into_iter().flat_map(Contents::iter)
     }
@@ -52,7 +52,7 @@ impl Machine {
         self.caches.get(&cache).map_or(Size::default(), Contents::size)
     }
 
-    /// Approximate memory use of the state in bytes.
+    /// Estimates the memory usage in bytes.
     pub(crate) fn weight(&self) -> usize {
         const ENTRY: u64 = 64;
         let sizes = self.caches.values().map(Contents::size);
@@ -60,7 +60,7 @@ impl Machine {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// Returns the number of entries of a cache that a node owns.
+    /// Returns the number of entries in `cache` owned by `node`.
     #[must_use]
     pub fn owned_by(&self, cache: CacheId, node: NodeId) -> u64 {
         self.caches.get(&cache).map_or(0, |contents| contents.owned_by(node))
@@ -80,14 +80,14 @@ impl Machine {
         self.caches.get(&cache).map_or(0, |contents| contents.evicted)
     }
 
-    /// Returns the next expiry time of any entry.
+    /// Returns the earliest expiry across all caches, as Unix time in microseconds.
     #[must_use]
     pub fn next_due(&self) -> Option<i64> {
         let due = self.caches.values().filter_map(Contents::first_due);
         due.map(|(at, _)| *at).min()
     }
 
-    /// Applies a command, and appends the changes that it made.
+    /// Applies a command and appends the resulting changes to `changes`.
     pub fn apply(&mut self, command: Command, changes: &mut Vec<Change>) -> Outcome {
         match command {
             Command::Up(member) => self.up(member, changes),
@@ -117,7 +117,7 @@ impl Machine {
         if self.departed.contains(member.node) {
             return Outcome::Refused;
         }
-        // A server takes a new node id only after its previous membership has ended.
+        // A server allocates a new node ID only after its previous incarnation has ended, so that one can be removed.
         let before = self.members.values().filter(|known| known.server == member.server);
         let before: Vec<NodeId> = before.map(|known| known.node).collect();
         if before.iter().any(|known| *known > member.node) {
@@ -146,13 +146,14 @@ impl Machine {
         if put.entry.owner.is_some_and(|owner| !self.members.contains_key(&owner)) {
             return Outcome::Refused;
         }
+
         let contents = self.caches.entry(put.cache).or_default();
         let existing = contents.get(&put.key);
         match (put.expect, existing) {
             (Expect::Free | Expect::Earlier, Some(existing)) if !existing.is_same_entry(&put.entry) => {
                 return Outcome::Taken(existing.to_entry());
             }
-            // The same command again, or one that was overtaken by a later one.
+            // A duplicate, or a write that a later one has overtaken.
             (Expect::Free | Expect::Earlier, Some(existing)) if existing.seq >= put.entry.seq => return Outcome::Done,
             (Expect::Earlier | Expect::Stamp(_) | Expect::Of(..), None) => return Outcome::Stale,
             (Expect::Of(owner, stamp), Some(existing)) if (existing.owner, existing.stamp) != (Some(owner), stamp) => {
@@ -171,6 +172,7 @@ impl Machine {
             }
             _ => {}
         }
+
         if self.write_entry(put.cache, put.key, put.entry, changes) {
             Outcome::Done
         } else {
@@ -182,6 +184,7 @@ impl Machine {
         if !self.members.contains_key(&request.owner) {
             return Outcome::Refused;
         }
+
         let contents = self.caches.entry(request.cache).or_default();
         let value = Bytes::copy_from_slice(&request.request.to_be_bytes());
         let (stamp, seq) = match contents.get(&request.key) {
@@ -194,6 +197,7 @@ impl Machine {
             }
             Some(existing) => (existing.stamp, existing.seq + 1),
         };
+
         let entry = Entry {
             owner: Some(request.owner),
             stamp,
@@ -208,7 +212,7 @@ impl Machine {
         }
     }
 
-    /// Writes an entry if there is room, or if evicting shared entries makes room.
+    /// Writes an entry, evicting shared entries if necessary. Returns `false` if there is no room.
     fn write_entry(&mut self, cache: CacheId, key: Bytes, entry: Entry, changes: &mut Vec<Change>) -> bool {
         let contents = self.caches.entry(cache).or_default();
         if !contents.has_room_for(&key, &entry) {

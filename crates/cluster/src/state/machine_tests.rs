@@ -41,8 +41,8 @@ fn remove(key: &'static str, owner: Option<u64>, stamp: u64) -> Command {
     })
 }
 
-/// Applies commands to a state with the members 1 and 2, on the servers 1 and 2. Checks the outcome of the last command
-/// and the number of its changes.
+/// Applies `commands` to a state with members 1 and 2 (on servers 1 and 2), then asserts the last command's outcome and
+/// number of changes.
 #[track_caller]
 fn check(commands: &[Command], outcome: &Outcome, changed: usize) -> Machine {
     let mut machine = Machine::default();
@@ -233,7 +233,7 @@ fn the_oldest_shared_entries_are_evicted_and_entries_of_nodes_never() {
         2,
     );
     assert_eq!(keys(&machine), ["a", "c"]);
-    // Entries owned by nodes replace shared ones, and are never evicted.
+    // Owned entries displace shared ones and are never evicted.
     let owned = [&full[..], &[own("c", 3), own("d", 4)]].concat();
     let machine = check(&owned, &Outcome::Done, 2);
     assert_eq!(keys(&machine), ["c", "d"]);
@@ -288,7 +288,7 @@ fn lock_tokens_only_grow_and_a_repeated_claim_keeps_its_token() {
     let machine = check(&[first.clone(), claim(1, 5, 200, 2_000)], &Outcome::Locked(100), 1);
     assert_eq!(machine.next_due(), Some(2_000));
     check(&[first.clone(), claim(1, 5, 200, 500)], &Outcome::Locked(100), 0);
-    // Another request, even by the same node, has to wait. Its token is then higher, whatever the node's clock says.
+    // A different request must wait, even from the same node. Its token is then higher regardless of clock skew.
     let existing = check(std::slice::from_ref(&first), &Outcome::Locked(100), 1);
     let existing = existing.get(CACHE, b"a").unwrap().to_entry();
     check(&[first.clone(), claim(1, 6, 200, 1_000)], &Outcome::Taken(existing), 0);

@@ -1,16 +1,13 @@
-//! The replicated state: the members of the cluster, and the entries of the clustered caches.
+//! The replicated state: cluster members and cache entries.
 //!
-//! The state machine is pure: commands in, outcomes and changes out. Every node applies the same commands in the same
-//! order and gets the same state. Nothing here reads a clock, draws a random number or waits.
+//! **Invariant:** the state machine is deterministic. Every node applies the same commands in the same order and
+//! reaches the same state, so no outcome may depend on a clock, randomness or I/O.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | commands and their outcomes | `command` |
-//! | the state machine | `machine` |
-//! | one cache: size, eviction, expiry | `contents`, `order` |
-//! | copying a cache without blocking writers | `shards` |
-//! | one stored entry | `record` |
-//! | snapshots for nodes that join | `image` |
+//! - `machine` applies the commands defined in `command`.
+//! - `contents` holds one cache and handles its size limits, eviction and expiry.
+//! - `shards` and `order` are copy-on-write collections that make cloning cheap.
+//! - `record` is the compact in-memory form of an entry.
+//! - `image` encodes snapshots for joining nodes.
 
 mod command;
 mod contents;

@@ -1,5 +1,5 @@
-//! Keys ordered by a number, such as their age or expiry time. Stored in chunks. A chunk is copied only when it is
-//! written to while a copy of the whole exists, like the shards.
+//! An index of keys sorted by an integer, such as write order or expiry time. Like `Shards`, it is split into
+//! copy-on-write chunks to make cloning cheap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,17 +8,17 @@ use bytes::Bytes;
 
 type Chunk = BTreeSet<(i64, Bytes)>;
 
-/// Keys ordered by number.
+/// A sorted set of (number, key) pairs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Order {
-    /// Chunks by the number without its lowest bits.
+    /// Chunks, keyed by `number >> bits`.
     chunks: BTreeMap<i64, Arc<Chunk>>,
-    /// Number of these lowest bits.
+    /// Base-2 logarithm of the range that each chunk covers.
     bits: u32,
 }
 
 impl Order {
-    /// Creates an empty order. Each chunk covers 2^`bits` numbers.
+    /// Creates an empty index in which each chunk covers 2^`bits` numbers.
     pub(super) fn new(bits: u32) -> Self {
         Self {
             chunks: BTreeMap::new(),
@@ -42,12 +42,12 @@ impl Order {
         }
     }
 
-    /// Returns the key with the lowest number. Among equal numbers, the smallest key.
+    /// Returns the pair with the lowest number, breaking ties by key.
     pub(super) fn first(&self) -> Option<&(i64, Bytes)> {
         self.chunks.first_key_value()?.1.first()
     }
 
-    /// Returns all keys, lowest number first.
+    /// Iterates in ascending order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &(i64, Bytes)> {
         self.chunks.values().flat_map(|chunk| chunk.iter())
     }
@@ -68,7 +68,7 @@ mod tests {
         order.remove(4, Bytes::from("no such key"));
         let numbers = |order: &Order| order.iter().map(|(number, _)| *number).collect::<Vec<_>>();
         assert_eq!(numbers(&order), [1, 4, 5, 9]);
-        assert_eq!(numbers(&copy), [-3, 1, 4, 5, 9], "a copy stays as it was");
+        assert_eq!(numbers(&copy), [-3, 1, 4, 5, 9], "clone should be unaffected");
         assert_eq!(order.first().map(|(number, _)| *number), Some(1));
     }
 }

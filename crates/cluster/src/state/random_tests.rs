@@ -1,5 +1,5 @@
-//! Random commands in random batches. State machines agree however the commands are batched, and also when they start
-//! from a snapshot.
+//! Property tests with random commands. The resulting state must not depend on how commands are batched, or on whether
+//! the machine was restored from a snapshot.
 
 #![allow(clippy::unwrap_used)]
 
@@ -87,7 +87,7 @@ fn copy(machine: &Machine) -> Machine {
     reader.finish().0
 }
 
-/// Checks that sizes, ages and expiry times match the entries.
+/// Asserts that the size counters and indexes are consistent with the entries.
 fn check_consistency(machine: &Machine) {
     for cache in [CacheId(0), CacheId(1)] {
         let mut counted = Size::default();
@@ -115,7 +115,7 @@ fn check_consistency(machine: &Machine) {
 
 proptest! {
     #[test]
-    fn machines_that_applied_the_same_commands_are_equal(
+    fn same_commands_produce_same_state(
         commands in proptest::collection::vec(command(), 0..200),
         cuts in proptest::collection::vec(1..20_usize, 1..200),
     ) {
@@ -128,7 +128,7 @@ proptest! {
                 break;
             }
             let (batch, after) = rest.split_at((*size).min(rest.len()));
-            // One copy is held while the next batch is applied, and one goes through encoding.
+            // Round-trip the state through a snapshot, and keep a clone alive while the next batch is applied.
             let held = cut.clone();
             cut = copy(&cut);
             prop_assert_eq!(&held, &cut);
@@ -140,9 +140,9 @@ proptest! {
     }
 
     #[test]
-    fn a_command_repeated_at_once_changes_nothing(
+    fn immediately_repeated_command_is_noop(
         commands in proptest::collection::vec(command(), 0..60),
-        last in command().prop_filter("repeating it changes something", |command| match command {
+        last in command().prop_filter("command is not idempotent", |command| match command {
             Command::Put(put) => match put.expect {
                 Expect::Anything => false,
                 // A real compare-and-set always uses a new stamp.

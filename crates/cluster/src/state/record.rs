@@ -1,5 +1,5 @@
-//! A stored entry: key, value and all other data in one allocation. Most entries are sessions, and there may be a
-//! million of them.
+//! Compact in-memory representation of an entry. Key, value and metadata share one allocation, because the session
+//! directory alone may hold a million entries.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use super::Entry;
 use crate::NodeId;
 
-/// A stored entry. A clone shares the allocation.
+/// An encoded entry. Clones share the allocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record(Arc<[u8]>);
 
 /// A borrowed view of a stored entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryRef<'a> {
-    /// Key. The first field, because it is also read alone.
+    /// The encoded key. Must be the first field, so that it can be decoded on its own.
     pub key: &'a [u8],
     /// See [`Entry::owner`].
     pub owner: Option<NodeId>,
@@ -26,7 +26,7 @@ pub struct EntryRef<'a> {
     pub seq: u64,
     /// See [`Entry::expires_at_micros`].
     pub expires_at_micros: Option<i64>,
-    /// Age of a shared entry: the number of its write.
+    /// Position of a shared entry in the eviction order.
     pub(super) age: i64,
     /// See [`Entry::value`].
     pub value: &'a [u8],
@@ -34,16 +34,16 @@ pub struct EntryRef<'a> {
 
 impl Record {
     pub(super) fn of(entry: &EntryRef<'_>) -> Self {
-        let bytes = postcard::to_allocvec(entry).expect("plain data can be serialised");
+        let bytes = postcard::to_allocvec(entry).expect("serializing plain data cannot fail");
         Self(bytes.into())
     }
 
     pub(super) fn key(&self) -> &[u8] {
-        postcard::take_from_bytes(&self.0).expect("written by `of`").0
+        postcard::take_from_bytes(&self.0).expect("record holds an encoded `EntryRef`").0
     }
 
     pub(super) fn read(&self) -> EntryRef<'_> {
-        postcard::from_bytes(&self.0).expect("written by `of`")
+        postcard::from_bytes(&self.0).expect("record holds an encoded `EntryRef`")
     }
 }
 
@@ -78,7 +78,7 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// Returns `true` if both are states of the same entry.
+    /// Returns `true` if both are versions of the same entry.
     pub(super) fn is_same_entry(&self, other: &Entry) -> bool {
         (self.owner, self.stamp) == (other.owner, other.stamp)
     }

@@ -1,5 +1,5 @@
-//! Entries of one cache, in shards. A shard is copied only when it is written to while a copy of the cache exists. So
-//! copying a whole cache costs one reference count per shard and never blocks writers.
+//! A sharded copy-on-write hash table. Cloning it only increments one reference count per shard, and a shard is copied
+//! when it is next modified, so holding a clone never blocks writers.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::record::{EntryRef, Record};
 /// Number of shards. With a million entries, copying one shard takes a fraction of a millisecond.
 const SHARDS: usize = 256;
 
-/// Entries by key.
+/// A cache's entries, indexed by key.
 #[derive(Debug, Clone)]
 pub(super) struct Shards {
     shards: Vec<Arc<HashTable<Record>>>,
@@ -39,7 +39,7 @@ impl Eq for Shards {}
 
 fn shard_index(key: &[u8]) -> usize {
     let hash = FixedState::default().hash_one(key);
-    usize::try_from(hash % SHARDS as u64).expect("below SHARDS")
+    usize::try_from(hash % SHARDS as u64).expect("index is less than SHARDS")
 }
 
 impl Shards {
@@ -47,7 +47,7 @@ impl Shards {
         self.find(key).map(Record::read)
     }
 
-    /// Inserts an entry. Its key must be free.
+    /// Inserts an entry whose key is not already present.
     pub(super) fn insert(&mut self, entry: &EntryRef<'_>) {
         let hash = self.hasher.hash_one(entry.key);
         let hasher = self.hasher.clone();
@@ -55,7 +55,7 @@ impl Shards {
         shard.insert_unique(hash, Record::of(entry), |record| hasher.hash_one(record.key()));
     }
 
-    /// Looks first, so that a shared shard is not copied for nothing.
+    /// Removes an entry. Checks for the key first, to avoid copying a shared shard needlessly.
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Record> {
         self.find(key)?;
         let hash = self.hasher.hash_one(key);
@@ -64,7 +64,7 @@ impl Shards {
         Some(found.remove().0)
     }
 
-    /// Removes all entries that match.
+    /// Removes and returns all matching entries.
     pub(super) fn take(&mut self, matches: impl Fn(&EntryRef<'_>) -> bool) -> Vec<Record> {
         let mut removed = Vec::new();
         for shard in &mut self.shards {

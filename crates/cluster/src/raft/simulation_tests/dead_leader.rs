@@ -1,4 +1,4 @@
-//! Replacing a dead leader while its followers still refuse candidates.
+//! Tests that a dead leader can be replaced while its followers would normally still reject candidates.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use crate::raft::Consensus;
 use crate::state::{Batch, Command, Member};
 use crate::{Group, NodeId};
 
-/// Simulated time in which messages arrive and are answered. Followers refuse candidates for much longer.
+/// Enough simulated time for a round trip, but far less than the period in which followers reject candidates.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Timeout for three nodes to become voters.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -47,7 +47,7 @@ async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
     node
 }
 
-/// Makes nodes 1 to 3 members and voters, and waits until all know it.
+/// Admits nodes 1 to 3, promotes them to voters and waits for the change to propagate.
 async fn make_voters(leader: &Arc<Consensus>) {
     while leader.leader() != Some(LEADER) {
         sleep(PAUSE).await;

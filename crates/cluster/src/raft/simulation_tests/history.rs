@@ -1,4 +1,4 @@
-//! Recorded history of a simulated world, and the checks on it.
+//! Records the history of a simulated world and checks invariants against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,18 +52,18 @@ impl History {
     fn check_applied(&self, node: NodeId, index: u64, machine: &Machine) {
         for cache in [OWN, CONTESTED] {
             for entry in machine.entries(cache) {
-                let owner = entry.owner.expect("all have owners");
+                let owner = entry.owner.expect("every entry has an owner");
                 let is_member = machine.members().contains_key(&owner);
                 assert!(
                     is_member,
-                    "world {}: {:?} is {owner}'s, who is no member",
+                    "world {}: {:?} is owned by non-member {owner}",
                     self.seed, entry.key
                 );
             }
         }
         let mut records = self.records.lock();
         let known = records.states.entry(index).or_insert_with(|| machine.clone());
-        assert!(*known == *machine, "world {}: {node} differs at {index}", self.seed);
+        assert!(*known == *machine, "world {}: node {node} diverged at index {index}", self.seed);
     }
 
     pub(super) fn record_acknowledged(&self, node: NodeId, key: Bytes) {
@@ -76,7 +76,7 @@ impl History {
         let is_free = before.is_none_or(|before| records.dead.contains(&before));
         assert!(
             is_free,
-            "world {}: {key:?} is {before:?}'s, and {node} got it",
+            "world {}: node {node} acquired {key:?} while {before:?} held it",
             self.seed
         );
     }
@@ -89,8 +89,8 @@ impl History {
         self.records.lock().dead.insert(node);
     }
 
-    /// Checks the final state: acknowledged writes of living nodes are there, and dead nodes are no members. Returns
-    /// the number of acknowledged writes.
+    /// Checks that the final state contains every live node's acknowledged writes and no dead members. Returns the
+    /// total number of acknowledged writes.
     pub(super) fn check_end(&self, end: &Machine) -> usize {
         let records = self.records.lock();
         for (node, key) in records
@@ -101,14 +101,14 @@ impl History {
             let is_present = end.get(OWN, key).is_some_and(|entry| entry.owner == Some(*node));
             assert!(
                 is_present,
-                "world {}: {node}'s {key:?} was acknowledged and is lost",
+                "world {}: lost acknowledged write of {key:?} by node {node}",
                 self.seed
             );
         }
         for dead in &records.dead {
             assert!(
                 !end.members().contains_key(dead),
-                "world {}: {dead} is a member",
+                "world {}: dead node {dead} is still a member",
                 self.seed
             );
         }

@@ -1,12 +1,16 @@
-//! Tests of the guarantees of the Raft log and the state, over a simulated network and clock, while nodes die and join.
-//! A seed defines each world. `HEARTH_SIM_SEED=17 HEARTH_SIM_WORLDS=1` runs one world. openraft draws its election
-//! timeouts itself, so a world is similar each time, not identical.
+//! Simulation tests for the Raft log and state machine, with a simulated network and clock and with nodes dying and
+//! joining.
 //!
-//! - At the same log index the applied state is equal on all nodes.
-//! - An acknowledged command stays in the state as long as its node is a member.
-//! - A key has one owner: nodes that compete for it each have it alone, until they release it or die.
-//! - Nothing remains of a node that was declared dead, and nothing of it comes back.
-//! - When the network works again, all nodes agree.
+//! Each world is generated from a seed, and `HEARTH_SIM_SEED=17 HEARTH_SIM_WORLDS=1` reruns a single one. Reruns are
+//! similar but not identical, because openraft randomizes its own election timeouts.
+//!
+//! The following properties are checked:
+//!
+//! - All nodes have the same state at the same log index.
+//! - An acknowledged write persists for as long as its node is a member.
+//! - A contested key has a single owner until that owner releases it or dies.
+//! - A dead node's entries are removed and never reappear.
+//! - All nodes converge once the network recovers.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,12 +21,12 @@ mod network;
 #[allow(
     dead_code,
     clippy::cast_possible_truncation,
-    reason = "shared with the simulation of the leases, which uses more of it"
+    reason = "shared with the lease simulation, which uses more of it"
 )]
 mod random;
 mod world;
 
-/// Number of worlds in a test run: about half a minute without optimisation. `cargo xtask soak` runs more.
+/// Default number of worlds, which takes about half a minute in a debug build. `cargo xtask soak` runs more.
 const WORLDS: u64 = 4;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Simulated network: requests are delayed, get lost, or pass in one direction only.
+//! A simulated network with latency, message loss and partitions, including asymmetric ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -17,15 +17,16 @@ use crate::link::CallError;
 use crate::raft::Consensus;
 use crate::raft::transport::RaftTransport;
 
-/// Network between all living nodes.
+/// The network connecting all live nodes.
 pub(super) struct Network(Mutex<State>);
 
 struct State {
     random: Random,
     nodes: BTreeMap<NodeId, Arc<Consensus>>,
+    /// Blocked (sender, recipient) pairs.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    /// Share of messages that get lost, in percent.
     lost_percent: u64,
+    /// Minimum and maximum one-way latency.
     delay_millis: (u64, u64),
 }
 
@@ -55,7 +56,7 @@ impl Network {
         self.0.lock().nodes.insert(node.me(), node);
     }
 
-    /// Removes a dead node: no message comes from it or reaches it any more.
+    /// Detaches a dead node from the network.
     pub(super) fn remove(&self, node: NodeId) -> Option<Arc<Consensus>> {
         self.0.lock().nodes.remove(&node)
     }
@@ -68,7 +69,7 @@ impl Network {
         self.0.lock().nodes.values().cloned().collect()
     }
 
-    /// Splits the nodes into two sides that cannot reach each other, or only in one direction.
+    /// Partitions the nodes into two random sides, blocking traffic in one or both directions.
     pub(super) fn split(&self, is_one_way: bool) {
         let mut state = self.0.lock();
         let all: Vec<_> = state.nodes.keys().copied().collect();
@@ -103,7 +104,7 @@ impl Network {
         (state.lost_percent, state.delay_millis) = (0, (0, 3));
     }
 
-    /// Returns the delay of a message; `None` if it gets lost.
+    /// Picks a delay for a message, or returns `None` to drop it.
     fn delay(&self, from: NodeId, to: NodeId) -> Option<Duration> {
         let mut state = self.0.lock();
         let is_lost = state.cuts.contains(&(from, to)) || state.random.below(100) < state.lost_percent;
@@ -119,7 +120,7 @@ impl Network {
         }
     }
 
-    /// Runs an action at a node. It continues there even if the caller stops waiting.
+    /// Simulates an RPC that runs `act` on node `to`. Once started, it runs to completion even if the caller times out.
     pub(super) async fn run_at<T, F>(
         &self,
         from: NodeId,

@@ -1,4 +1,4 @@
-//! One simulated world: nodes with their drivers and clients, and the faults.
+//! A simulated Raft cluster, with a driver and client workloads on each node, and fault injection.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,29 +19,28 @@ use crate::raft::Consensus;
 use crate::state::{Batch, CacheId, Command, Entry, Expect, Member, Outcome, Put, Remove};
 use crate::{Group, NodeId};
 
-/// Number of times that a fault starts or ends.
+/// Number of fault injection steps, each of which starts or heals a fault.
 const FAULTS: u64 = 12;
 /// Interval at which a driver checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Time until a dead node is declared dead.
+/// Delay between killing a node and declaring it dead.
 const DEATH_DELAY: Duration = Duration::from_secs(2);
-/// Timeout for a command. After it the client does not know the outcome.
+/// Time after which a client treats a command's outcome as unknown.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for all nodes to agree after the network works again.
+/// Time allowed for the nodes to converge after the network has healed.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Number of contested keys.
 const CONTESTED_KEYS: u64 = 3;
 
 struct World {
     network: Arc<Network>,
     history: Arc<History>,
     group: Group,
-    /// Nodes that should be members, and nodes that were declared dead. In production the lease decides this.
+    /// Nodes that should be admitted. In production, the lease decides on admissions and deaths.
     wanted: Mutex<BTreeSet<NodeId>>,
     declared: Mutex<BTreeSet<NodeId>>,
 }
 
-/// Runs one world. Returns the number of acknowledged commands.
+/// Runs one world and returns the number of acknowledged writes.
 pub(super) fn run(seed: u64) -> usize {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -105,7 +104,8 @@ impl World {
         tasks.spawn(Arc::clone(self).compete(me));
     }
 
-    /// Kills a node, if the others still have a majority. Without one, only the row in the database could help.
+    /// Kills a random node unless that would cost the quorum, which only a takeover through the database could recover
+    /// from.
     async fn kill(&self, random: &mut Random) {
         let nodes = self.network.nodes();
         let victim = random.pick(&nodes.iter().map(|node| node.me()).collect::<Vec<_>>());
@@ -113,7 +113,7 @@ impl World {
         let Some(leader) = nodes.iter().filter(leads).max_by_key(|node| node.view().term) else {
             return;
         };
-        // No configuration change may come between.
+        // Exclude concurrent configuration changes.
         if leader.is_changing.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -138,7 +138,7 @@ impl World {
         self.network.node(node).is_some()
     }
 
-    /// Does the leader's work of the engine's driver.
+    /// Stands in for the engine's driver by managing membership while this node is the leader.
     async fn drive(self: Arc<Self>, node: Arc<Consensus>) {
         while self.is_alive(node.me()) {
             sleep(POLL_INTERVAL).await;
@@ -172,7 +172,7 @@ impl World {
         up.chain(dead.map(|node| Command::Down(*node))).collect()
     }
 
-    /// Returns the outcome of a command, once it is applied at the node that sent it. `None`: unknown.
+    /// Proposes a command and waits until it is applied on node `me`. Returns `None` if the outcome is unknown.
     async fn decide(&self, me: NodeId, command: Command) -> Option<Outcome> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         while Instant::now() < deadline {
@@ -196,7 +196,7 @@ impl World {
         None
     }
 
-    /// Writes one key after another that no other node wants.
+    /// Continually writes new, uncontested keys.
     async fn write_own_keys(self: Arc<Self>, me: NodeId) {
         for number in 0_u64.. {
             sleep(Duration::from_millis(50 + 10 * me.0)).await;
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// Competes for the contested keys: holds each for a moment, then releases it.
+    /// Continually tries to acquire a contested key, holds it briefly and releases it.
     async fn compete(self: Arc<Self>, me: NodeId) {
         for stamp in 0_u64.. {
             sleep(Duration::from_millis(20 + 7 * me.0)).await;
@@ -226,14 +226,14 @@ impl World {
                     self.history.record_release(&key);
                 }
             }
-            // Also an entry whose write had an unknown outcome.
+            // A write with an unknown outcome may have succeeded, so it needs cleaning up as well.
             if matches!(outcome, Some(Outcome::Done) | None) {
                 self.decide(me, remove(&key, me, stamp)).await;
             }
         }
     }
 
-    /// Waits until all living nodes have the same state, and checks it.
+    /// Waits until all live nodes have the same state, then checks that state.
     async fn agree(&self, tasks: &mut JoinSet<()>) -> usize {
         let deadline = Instant::now() + AGREEMENT_TIMEOUT;
         let agreed = loop {
@@ -266,11 +266,11 @@ impl World {
                 node.leader()
             )
         });
-        format!("world {}: they do not agree:{}", self.group.id, all.collect::<String>())
+        format!("world {}: nodes did not converge:{}", self.group.id, all.collect::<String>())
     }
 }
 
-/// Fails the world if one of its tasks has failed.
+/// Propagates panics from finished tasks.
 fn check_tasks(tasks: &mut JoinSet<()>) {
     while let Some(ended) = tasks.try_join_next() {
         ended.unwrap();

@@ -1,4 +1,4 @@
-//! The replicated state is equal on all nodes at the same log index, under load.
+//! Tests that all nodes have the same state at the same log index, under load.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ async fn states_are_equal_at_the_same_log_index() {
     let memberships = world.nodes.iter().map(|node| node.cluster().membership().unwrap());
     let mut samplers: Vec<_> = memberships.map(sample).collect();
     write(&world, 0).await;
-    // A node that joins late gets a snapshot, or the log.
+    // A late joiner catches up from a snapshot or from the log.
     world.add().await;
     world.switch(true).await;
     samplers.push(sample(world.nodes[3].cluster().membership().unwrap()));
@@ -40,20 +40,20 @@ async fn states_are_equal_at_the_same_log_index() {
     let mut compared = 0;
     for (index, machine) in samples.iter().flatten() {
         for other in samples.iter().filter_map(|samples| samples.get(index)) {
-            assert!(machine == other, "the states after {index} differ");
+            assert!(machine == other, "states diverge at index {index}");
             compared += 1;
         }
     }
     let last = samples.iter().map(|samples| samples.last_key_value().unwrap());
     let indexes: Vec<u64> = last.clone().map(|(index, _)| *index).collect();
-    println!("{compared} states compared; the last are those after {indexes:?}");
+    println!("compared {compared} states; final indexes: {indexes:?}");
     assert!(
         indexes.iter().all(|index| *index == indexes[0]),
-        "all nodes reach the same index"
+        "all nodes should reach the same index"
     );
 }
 
-/// Every node writes entries of all kinds: owned, shared beyond the limit, short-lived, claims.
+/// Has every node write owned entries, short-lived entries, claims and enough shared entries to force eviction.
 async fn write(world: &World, round: u32) {
     let writing = world.nodes.iter().enumerate().map(|(number, node)| async move {
         for entry in 0..40 {

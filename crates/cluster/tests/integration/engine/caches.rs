@@ -1,4 +1,4 @@
-//! Cache entries on several nodes: competing writes, visibility, expiry and eviction.
+//! Tests for replicated cache entries: write conflicts, visibility, expiry and eviction.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -36,7 +36,7 @@ async fn one_of_three_concurrent_compare_and_sets_wins() {
             comes_to(|| node.shared.get(&key), Some(winner)).await;
         }
     }
-    // Concurrent updates lose no count.
+    // No concurrent increment is lost.
     let counting = world.nodes.iter().map(|node| async {
         for _ in 0..30 {
             let add = |cached: Option<&cluster::CachedValue<u32>>| {
@@ -57,7 +57,7 @@ async fn entries_of_a_dead_node_are_removed_and_shared_entries_stay() {
         node.put_own(&format!("own {number}"), 1).await;
     }
     world.nodes[dies].put_shared("shared", 2).await;
-    // A key of another node cannot be taken.
+    // Another node's entry cannot be overwritten.
     let taken = world.nodes[(dies + 1) % 3]
         .own
         .put(&format!("own {dies}"), &9, Ttl::ForEver)

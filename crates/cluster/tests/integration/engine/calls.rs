@@ -1,4 +1,4 @@
-//! Requests that one node sends to others.
+//! Tests for RPC between nodes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::nodes::World;
 
-/// Asks a node for its name. Some nodes answer, one fails, one never answers.
+/// Requests a node's name. Depending on the node, the handler succeeds, fails or hangs.
 #[derive(Serialize, Deserialize)]
 struct GetName(String);
 
@@ -63,7 +63,7 @@ async fn each_node_has_its_own_result() {
         .cluster()
         .call(Targets::These(vec![gone]), &get_name, None)
         .await;
-    assert_eq!(results, [(gone, Err(RpcError::Gone))], "reported before the timeout");
+    assert_eq!(results, [(gone, Err(RpcError::Gone))], "death should be reported before the timeout");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

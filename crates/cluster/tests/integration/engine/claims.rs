@@ -1,4 +1,4 @@
-//! Claims: a key has one owner, whatever happens to the nodes.
+//! Tests that a claimed key has a single owner despite races, node failures and joins.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ fn hall() -> String {
     "hall".to_owned()
 }
 
-/// Claims a key that no node has.
+/// Claims the test key, which must be unowned.
 async fn claim(rooms: &Claims<String>) -> Claim {
     match rooms.claim(&hall()).await.unwrap() {
         Placed::Here(claim) => claim,
-        Placed::AlreadyHere => panic!("this node already has it"),
-        Placed::There(owner) => panic!("node {owner} has it"),
+        Placed::AlreadyHere => panic!("key is already held by this node"),
+        Placed::There(owner) => panic!("key is owned by node {owner}"),
     }
 }
 
-/// Claims a key again and again until this node gets it.
+/// Retries claiming the test key until this node acquires it.
 async fn claim_when_free(rooms: &Claims<String>) -> Claim {
     let claiming = async {
         loop {
@@ -100,7 +100,7 @@ async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
 
     until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
     until(|| node.cluster().fence().is_open()).await;
-    assert!(!first.is_valid(), "a lost claim does not come back");
+    assert!(!first.is_valid(), "lost claim should stay invalid");
     drop(first);
     match rooms[cut_off].claim(&hall()).await.unwrap() {
         Placed::There(owner) => {
@@ -110,7 +110,7 @@ async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
         }
         // A busy machine can delay the other node so much that it is cut off as well.
         Placed::Here(claim) => assert!(!next.is_valid() && claim.token() > next.token()),
-        Placed::AlreadyHere => panic!("the lost claim was dropped"),
+        Placed::AlreadyHere => panic!("lost claim should have been dropped"),
     }
 }
 
@@ -121,11 +121,11 @@ async fn nodes_that_join_with_the_same_key_keep_one_claim_and_leaving_ends_it() 
     let claims = [claim(&rooms[0]).await, claim(&rooms[1]).await];
     assert!(
         claims.iter().all(Claim::is_valid),
-        "standalone servers have owners of their own"
+        "standalone nodes should claim independently"
     );
 
     world.switch(true).await;
-    // As long as a claim is not published, its node considers itself the owner.
+    // Each node considers itself the owner until it has published its claim.
     until(|| rooms[0].owner(&hall()) == rooms[1].owner(&hall())).await;
     let owner = rooms[0].owner(&hall()).unwrap();
     let keeps = usize::from(owner == world.nodes[1].id());

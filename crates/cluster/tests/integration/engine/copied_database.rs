@@ -1,4 +1,4 @@
-//! A copy of the database is not enough to join the cluster, or to get anything from it.
+//! Tests that a copy of the database is not enough to join the cluster or obtain its secrets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::nodes::{World, until};
 
-/// Asks a node for a secret, as a new server does that needs the key for the secrets in the database.
+/// Requests a secret, the way a new node requests the encryption key.
 #[derive(Serialize, Deserialize)]
 struct GetSecret;
 
@@ -36,15 +36,15 @@ async fn a_server_on_a_copy_of_the_database_stays_outside() {
     );
     let told_to_members = told.load(Ordering::Relaxed);
 
-    // Otherwise the intruder would wait for a group that may work without the database, for 11 minutes.
+    // Otherwise, the intruder would wait 11 minutes in case the group is running without the database.
     world.set(|settings| settings.database_away_secs = 0);
     let copy = world.copied().await;
     let intruder = copy.nodes[0].cluster();
-    let is_refused = |problem: String| problem.contains("does not find this one in its database");
+    let is_refused = |problem: String| problem.contains("cannot find this node in its database");
     until(|| intruder.status().problem.is_some_and(is_refused)).await;
     until(|| !world.nodes[1].cluster().status().refused.is_empty()).await;
 
-    // When the lease in its copy has ended, it is alone in a cluster of its own.
+    // Once the copied lease expires, the intruder forms a single-node cluster of its own.
     until(|| intruder.status().member_status == MemberStatus::Member).await;
     assert_eq!(intruder.status().members.len(), 1);
     let asked = intruder.call(Targets::All, &GetSecret, None).await;

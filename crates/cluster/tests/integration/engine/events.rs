@@ -1,4 +1,4 @@
-//! Cluster events and their order.
+//! Tests for cluster events and their order.
 
 use cluster::Event;
 
@@ -14,7 +14,7 @@ async fn listeners_get_events_for_joining_leaders_deaths_and_leaving() {
         node: me,
         is_self: true,
     };
-    assert_eq!(heard.recv().await, Some(own_joining), "the first of all");
+    assert_eq!(heard.recv().await, Some(own_joining), "own join should be reported first");
     let others = [Event::JoinedCluster {
         node: other,
         is_self: false,

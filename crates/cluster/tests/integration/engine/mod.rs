@@ -1,4 +1,4 @@
-//! Tests with whole clusters in one process, on one database: caches, claims, events and RPC.
+//! Tests for caches, claims, events and RPC, using in-process clusters that share a database.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod agreement;

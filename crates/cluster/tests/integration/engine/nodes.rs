@@ -1,4 +1,4 @@
-//! Test clusters, and helpers that wait for a condition.
+//! Harness for in-process clusters, with polling helpers.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -19,10 +19,10 @@ use storage::{Server, Storage};
 use testkit::databases::{Kind, TestDatabase, fresh};
 use tokio::sync::watch;
 
-/// Timeout for every condition. Long enough for a busy machine.
+/// Timeout for polled conditions, generous enough for a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A database, and the nodes that share it.
+/// A database and the nodes that share it.
 pub(crate) struct World {
     storage: Storage,
     settings: watch::Sender<Settings>,
@@ -36,10 +36,10 @@ pub(crate) struct Node {
     pub(crate) rpc: base::rpc::Handlers,
     /// Cache whose entries are owned by nodes.
     pub(crate) own: Entries<String, u32>,
-    /// Cache with shared entries, ten at most.
+    /// Cache with up to ten shared entries.
     pub(crate) shared: Entries<String, u32>,
     pub(crate) tickets: Claims<String>,
-    /// Number of calls of `ClusterHandler::on_fenced`.
+    /// Number of calls to `ClusterHandler::on_fenced`.
     pub(crate) fenced: Arc<AtomicUsize>,
     cluster: Option<Cluster>,
 }
@@ -63,12 +63,12 @@ impl World {
         world
     }
 
-    /// Starts a node on a copy of the database, as it is now. Clustering is on or off as here.
+    /// Starts a node with the same settings on a copy of the current database.
     pub(crate) async fn copied(&self) -> Self {
         let database = fresh(Kind::Sqlite).await.unwrap();
         let [from, to] = [&self.database, &database].map(|database| database.url().trim_start_matches("sqlite:"));
         std::fs::create_dir_all(Path::new(to).parent().unwrap()).unwrap();
-        // The newest changes are in the write-ahead log. It is too short to be emptied between these two copies.
+        // Recent changes are in the write-ahead log, which is too short to be checkpointed between the two copies.
         for end in ["", "-wal"] {
             std::fs::copy(format!("{from}{end}"), format!("{to}{end}")).unwrap();
         }
@@ -90,7 +90,7 @@ impl World {
         world
     }
 
-    /// Adds a node. Clustering is on or off as for the others.
+    /// Starts another node with the shared settings.
     pub(crate) async fn add(&mut self) {
         let number = self.nodes.len();
         let caches = ClusteredCache::new();
@@ -137,7 +137,7 @@ impl World {
         self.settings.send_modify(set);
     }
 
-    /// Switches clustering on or off, and waits until all living nodes have followed.
+    /// Enables or disables clustering and waits for it to take effect on all live nodes.
     pub(crate) async fn switch(&self, is_on: bool) {
         self.settings.send_modify(|settings| settings.is_enabled = is_on);
         let living: Vec<&Cluster> = self.nodes.iter().filter_map(|node| node.cluster.as_ref()).collect();
@@ -156,7 +156,7 @@ impl World {
         .await;
     }
 
-    /// Waits until all living nodes see this number of members.
+    /// Waits until every live node sees `count` members.
     pub(crate) async fn members(&self, count: usize) {
         let living = || self.nodes.iter().filter_map(|node| node.cluster.as_ref());
         until(|| living().all(|cluster| cluster.status().members.len() == count)).await;
@@ -172,8 +172,7 @@ impl World {
         self.nodes[number].cluster = None;
     }
 
-    /// Makes a node hang for a while, as if its process was paused. Two other nodes each block one of the two threads
-    /// of its cluster runtime.
+    /// Simulates a paused process by having two peers each block one of the node's two cluster threads.
     pub(crate) fn freeze(&self, number: usize, time: Duration) {
         let frozen = self.nodes[number].id();
         let others = self.nodes.iter().filter(|node| node.id() != frozen);
@@ -206,7 +205,7 @@ impl Node {
     pub(crate) fn events(&self) -> tokio::sync::mpsc::UnboundedReceiver<Event> {
         let (heard, hears) = tokio::sync::mpsc::unbounded_channel();
         self.cluster().subscribe("test", move |event| {
-            let is_heard = heard.send(event).map_err(|_| "nobody listens".to_owned());
+            let is_heard = heard.send(event).map_err(|_| "receiver dropped".to_owned());
             std::future::ready(is_heard)
         });
         hears
@@ -273,7 +272,7 @@ pub(crate) fn comes_to<T: PartialEq + Debug>(see: impl Fn() -> T, expected: T) -
     }
 }
 
-/// A `ClusterHandler` that does nothing by itself.
+/// A `ClusterHandler` that counts `on_fenced` calls and stalls on request.
 struct IdleHandler(Arc<AtomicUsize>);
 
 impl ClusterHandler for IdleHandler {
@@ -297,7 +296,7 @@ impl ClusterHandler for IdleHandler {
         std::future::ready(()).boxed()
     }
 
-    /// Blocks a thread of the cluster for this many milliseconds.
+    /// Blocks a cluster thread for the number of milliseconds given in the message.
     fn on_message(&self, _: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
         async move {
             let millis = std::str::from_utf8(&body).unwrap().parse().unwrap();

@@ -1,17 +1,17 @@
-//! The registry of running servers.
+//! Tests for the server registry.
 
 use std::time::Duration;
 
 use crate::engine::nodes::World;
 
-/// Their last heartbeat may be on its way when they leave.
+/// A heartbeat may still be in flight when a node deregisters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_servers_are_not_registered_again() {
     let world = World::together(3).await;
     for node in &world.nodes[1..] {
         node.cluster().stop(Duration::from_secs(30)).await;
     }
-    // Until the next heartbeat of the remaining server.
+    // Keep checking until the remaining node's next heartbeat.
     let mut silent_millis = 0;
     loop {
         let registered = world.registered().await;

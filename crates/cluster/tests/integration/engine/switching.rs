@@ -1,4 +1,4 @@
-//! Switching clustering on and off while caches are in use.
+//! Tests for enabling and disabling clustering while caches are in use.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -80,7 +80,7 @@ async fn existing_entries_can_be_read_all_the_time() {
             assert_eq!(
                 watching.get(&format!("own {number}")),
                 Some(number),
-                "after {looks} looks"
+                "after {looks} reads"
             );
             looks += 1;
         }
@@ -90,7 +90,7 @@ async fn existing_entries_can_be_read_all_the_time() {
         world.switch(is_on).await;
     }
     stop.send_replace(true);
-    println!("{} looks", watcher.await.unwrap());
+    println!("{} reads", watcher.await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -137,7 +137,7 @@ async fn a_node_that_was_cut_off_gets_its_own_entries_back_but_restores_no_remov
     other.shared.remove(&"goes".to_owned()).await.unwrap();
     // The paused node still reads its old entries.
     assert_eq!(node.sees(), pairs(&[("goes", 2), ("own", 1), ("stays", 3)]));
-    assert!(!node.cluster().fence().is_open(), "the fence has closed by itself");
+    assert!(!node.cluster().fence().is_open(), "fence should close while the node is paused");
 
     until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
     for node in &world.nodes {
@@ -152,12 +152,12 @@ async fn a_node_that_cannot_join_acts_standalone_for_a_while_and_is_then_fenced(
     let node = &world.nodes[0];
     world.set(|settings| {
         settings.is_enabled = true;
-        // Without an address no node can be found.
+        // Static discovery fails to start without any peers.
         settings.discovery.method = Method::Static;
     });
     let status = || node.cluster().status();
     until(|| status().problem.is_some()).await;
-    assert!(node.cluster().fence().is_open(), "its clients are still served");
+    assert!(node.cluster().fence().is_open(), "clients should still be served");
     until(|| node.fenced.load(Ordering::Relaxed) == 1).await;
     assert!(!node.cluster().fence().is_open());
     assert_eq!(status().member_status, MemberStatus::Joining);

@@ -1,4 +1,4 @@
-//! Requests and notifications.
+//! Tests for requests and notifications.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ async fn a_request_is_answered_or_fails_or_times_out() {
     assert_eq!(
         call(ECHO, deadline()).await,
         Ok(number(1)),
-        "a request that timed out does not affect others"
+        "timed-out request should not affect others"
     );
     for count in 0..50 {
         one.links.notify(NodeId(2), 0, number(count)).unwrap();
@@ -42,7 +42,7 @@ async fn a_broken_link_ends_waiting_and_later_requests_at_once() {
     let (one, two) = pair(&group).await;
     let links = one.links.clone();
     let waiting = tokio::spawn(async move { links.call(NodeId(2), NEVER, Bytes::new(), deadline()).await });
-    // The answer shows that the waiting request has arrived, because requests are written in order.
+    // Requests are written in order, so the echo proves that the pending one has arrived.
     tokio::task::yield_now().await;
     one.links.call(NodeId(2), ECHO, Bytes::new(), deadline()).await.unwrap();
     drop(two);
@@ -71,7 +71,7 @@ async fn a_body_over_the_limit_is_refused_and_the_longest_allowed_one_arrives() 
     assert_eq!(
         one.received.count_ups_and_downs(Purpose::Control),
         (1, 0),
-        "the link stays up"
+        "link should stay up"
     );
     assert_eq!(
         one.links.send(NodeId(2), too_long.clone()),
@@ -90,7 +90,7 @@ async fn a_node_handles_a_limited_number_of_requests_of_a_peer_at_a_time() {
     let calls = futures_util::future::join_all(calls);
     let others = async {
         let mut busy = 0;
-        // The unanswered requests use up the limit, so a few more find the node busy.
+        // Add enough hanging requests to exceed the limit.
         for _ in 0..100 {
             let links = one.links.clone();
             tokio::spawn(async move { links.call(NodeId(2), NEVER, Bytes::new(), deadline()).await });
@@ -98,7 +98,7 @@ async fn a_node_handles_a_limited_number_of_requests_of_a_peer_at_a_time() {
         }
         while one.links.call(NodeId(2), ECHO, Bytes::new(), deadline()).await != Err(CallError::Busy) {
             busy += 1;
-            assert!(busy < 10_000, "never busy");
+            assert!(busy < 10_000, "peer never reported busy");
         }
     };
     futures_util::future::select(std::pin::pin!(calls), std::pin::pin!(others)).await;

@@ -1,4 +1,4 @@
-//! Proofs that a process is gone, and results that are none.
+//! Tests for which probe results count as proof of death.
 
 use cluster::NodeId;
 use cluster::link::{LinkSettings, Proof, Purpose};

@@ -1,4 +1,4 @@
-//! Handshakes: crossing connections, protocol versions, certificates.
+//! Tests for the handshake: simultaneous dials, version negotiation and certificates.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -94,7 +94,7 @@ async fn a_certificate_is_renewed_while_its_links_stay_up() {
     let identity = group.identity_at(1, Arc::new(move || SystemTime::now() + *shift.lock()));
     let first = identity.certificate();
     *ahead.lock() = Duration::from_secs(11 * 60 * 60);
-    assert_eq!(identity.certificate(), first, "a certificate is used for half a day");
+    assert_eq!(identity.certificate(), first, "certificate should not be renewed before 12 hours");
     *ahead.lock() = Duration::ZERO;
     let one = group.node_with(identity, crate::links::support::settings());
     let (two, three) = (group.node(2), group.node(3));

@@ -1,4 +1,4 @@
-//! Tests of the links between nodes, over real sockets on the loopback interface.
+//! Tests for the link layer, using real sockets on the loopback interface.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod calls;

@@ -1,4 +1,4 @@
-//! A proxy between two nodes that cuts its connections after some bytes.
+//! A TCP proxy that drops each connection after forwarding a limited number of bytes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Forwards connections to an address.
+/// Forwards connections to a fixed socket address.
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
-    /// Number of connections so far.
+    /// Number of connections accepted so far.
     pub(crate) made: Arc<AtomicUsize>,
     whole: Arc<AtomicBool>,
 }
 
 impl Proxy {
-    /// Starts a proxy that cuts each connection after a number of bytes in either direction, which differs between
-    /// connections. It stops cutting after [`Proxy::mend`].
+    /// Starts a proxy that drops each connection after a varying number of bytes in either direction, until
+    /// [`Proxy::mend`] is called.
     pub(crate) async fn cutting(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -34,7 +34,7 @@ impl Proxy {
         Self { address, made, whole }
     }
 
-    /// Stops cutting connections.
+    /// Stops dropping connections.
     pub(crate) fn mend(&self) {
         self.whole.store(true, Ordering::Relaxed);
     }

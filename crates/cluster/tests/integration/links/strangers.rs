@@ -1,4 +1,4 @@
-//! Strangers on the cluster port get nothing and do no harm.
+//! Tests that unauthenticated clients on the cluster port learn nothing and cannot disrupt links.
 
 use std::net::SocketAddr;
 
@@ -9,12 +9,12 @@ use tokio::net::TcpStream;
 
 use crate::links::support::{ECHO, TestGroup, deadline, in_time, introduce, number, pair};
 
-/// Connects as a stranger, sends `bytes`, and returns everything that it reads until the connection is closed.
+/// Sends `bytes` over plain TCP and returns everything received until the connection closes.
 async fn stranger(to: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
-    // A reset is a valid end, too.
+    // The connection may be reset rather than closed cleanly.
     let _ = in_time(stream.read_to_end(&mut answer)).await;
     answer
 }
@@ -84,6 +84,6 @@ async fn many_silent_strangers_do_not_affect_existing_links() {
     .await;
     assert!(
         one.links.probe(two.address()).await.is_ok(),
-        "there is room for new connections again"
+        "handshake slots should be free again"
     );
 }

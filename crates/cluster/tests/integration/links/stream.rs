@@ -1,4 +1,4 @@
-//! The ordered stream: every message arrives once and in order.
+//! Tests that the ordered stream delivers every message exactly once and in order.
 
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ use crate::links::support::{ECHO, GROUP, TestGroup, deadline, number, pair};
 
 const CUTS: usize = 200;
 
-/// A second runtime, whose thread has this name.
+/// Builds a second runtime whose worker thread is named `OTHER_THREAD`.
 fn other_runtime() -> Runtime {
     let mut runtime = Builder::new_multi_thread();
     runtime.worker_threads(1).thread_name(OTHER_THREAD).enable_all();
@@ -33,7 +33,7 @@ async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections()
     one.wait_for_link(2, Purpose::Data).await;
     let mut sent = 0;
     while to_two.made.load(Ordering::Relaxed) < CUTS {
-        // More than one connection passes on, so each round has a cut.
+        // Send more than the proxy forwards per connection, so that every round includes a disconnect.
         for _ in 0..200 {
             let text = format!("{sent:0>200}");
             one.links.send(NodeId(2), text.clone().into()).unwrap();
@@ -56,7 +56,7 @@ async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections()
         }
     }
     assert!(sent > CUTS);
-    // No message moved from one runtime to the other.
+    // All messages were read and handled on the second runtime.
     assert_eq!(two.received.threads.lock().iter().collect::<Vec<_>>(), [OTHER_THREAD]);
     drop((one, two));
     other_runtime.shutdown_background();
@@ -72,7 +72,7 @@ async fn a_hanging_peer_fills_its_own_window_and_delays_nothing_else() {
     while one.links.send(NodeId(2), large.clone()).is_ok() {
         taken += 1;
     }
-    assert_eq!(taken, 32, "the window's bytes");
+    assert_eq!(taken, 32, "window should hold 32 MiB");
     assert_eq!(
         one.links.send(NodeId(2), large.clone()),
         Err(SendError::Full(large.clone()))
@@ -99,7 +99,7 @@ async fn messages_that_a_dead_peer_did_not_handle_are_returned_in_order() {
     let back = one.links.forget(NodeId(2));
     assert_eq!(back, (0..10).map(number).collect::<Vec<_>>());
     assert_eq!(one.links.send(NodeId(2), number(0)), Err(SendError::Unknown(number(0))));
-    // The node is still alive and tries to connect, but is refused.
+    // The removed node is still running, but its attempts to reconnect are rejected.
     two.received
         .until(|_| !two.links.is_up(NodeId(1), Purpose::Control))
         .await;
@@ -152,7 +152,7 @@ async fn a_stream_waits_for_a_common_group_and_then_continues() {
             .await
             .is_ok()
     );
-    assert_eq!(two.received.data_count(), 1, "nothing across groups");
+    assert_eq!(two.received.data_count(), 1, "messages should not cross groups");
     assert_ne!(GROUP, next);
     one.links.set_group(Some(next));
     two.received.until(|received| received.data_count() == 5).await;

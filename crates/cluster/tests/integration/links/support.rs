@@ -23,11 +23,11 @@ use tokio::time::Instant;
 pub(crate) const GROUP: Group = Group { epoch: 1, id: 7 };
 /// Message kind: the request is echoed.
 pub(crate) const ECHO: u8 = 1;
-/// Message kind: the request is never answered.
+/// Message kind: the handler never responds.
 pub(crate) const NEVER: u8 = 2;
 /// Message kind: the request fails.
 pub(crate) const FAIL: u8 = 3;
-/// Message kind: the answer is longer than allowed.
+/// Message kind: the response exceeds the size limit.
 pub(crate) const ANSWER_TOO_LONG: u8 = 4;
 
 /// Everything that a node has received.
@@ -110,7 +110,7 @@ impl Received {
         self.data.lock().len()
     }
 
-    /// Returns the numbers of connections that came up and that ended.
+    /// Returns how many connections have opened and how many have closed.
     pub(crate) fn count_ups_and_downs(&self, purpose: Purpose) -> (usize, usize) {
         let events = self.events.lock();
         let ups = events
@@ -123,7 +123,7 @@ impl Received {
     }
 }
 
-/// A node.
+/// A node's links, with a record of what they have received.
 pub(crate) struct Node {
     pub(crate) links: Arc<Links>,
     pub(crate) received: Arc<Received>,
@@ -147,7 +147,7 @@ impl Node {
     }
 }
 
-/// The cluster of the nodes of a test.
+/// Factory for test nodes that share a CA.
 pub(crate) struct TestGroup {
     authority: Vec<u8>,
 }
@@ -181,7 +181,7 @@ impl TestGroup {
         self.node_with(self.identity(node), LinkSettings { protocol, ..settings() })
     }
 
-    /// Starts a node whose data is handled in another runtime than its links.
+    /// Starts a node that handles data on a separate runtime.
     pub(crate) fn node_handling_at(&self, node: u64, handling: &Handle) -> Node {
         Self::open(self.identity(node), settings(), Some(handling.clone()))
     }
@@ -239,17 +239,17 @@ pub(crate) async fn pair(group: &TestGroup) -> (Node, Node) {
     (one, two)
 }
 
-/// Gives two nodes each other's address.
+/// Configures two nodes as each other's peers.
 pub(crate) fn introduce(one: &Node, two: &Node) {
     one.set_peers(&[(two.links.node().0, two.address())]);
     two.set_peers(&[(one.links.node().0, one.address())]);
 }
 
-/// Fails after a timeout that is long enough for the slowest machine.
+/// Awaits `future`, panicking after a timeout that is generous enough for slow machines.
 pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), future)
         .await
-        .expect("in time")
+        .expect("timed out")
 }
 
 pub(crate) fn deadline() -> Instant {

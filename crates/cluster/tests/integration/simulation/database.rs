@@ -1,4 +1,4 @@
-//! The cluster row, changed as by the real SQL statements, and a database failover that forgets the last commit.
+//! A simulated cluster row that mirrors the real SQL statements and can lose its last commit in a failover.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ struct Stored {
 
 pub(crate) struct Database {
     now: Stored,
+    /// The row before the last commit.
     before: Stored,
     pub(crate) skew: Micros,
     pub(crate) is_down: bool,
@@ -53,7 +54,7 @@ impl Database {
         }
     }
 
-    /// Returns a new node id. Ids are never reused, even after a forgotten commit.
+    /// Allocates a node ID. IDs are never reused, even after a lost commit.
     pub(crate) fn next_node(&mut self) -> NodeId {
         self.last_node += 1;
         NodeId(self.last_node)
@@ -67,7 +68,7 @@ impl Database {
         self.now = self.before.clone();
     }
 
-    /// Runs the SQL statement of an effect at the simulated time `now`.
+    /// Simulates an effect's SQL statement at time `now`.
     pub(crate) fn run(&mut self, effect: &Effect, server: ServerId, now: Micros) -> StatementResult {
         let now = now + self.skew;
         let lease = Settings::default().group_lease;

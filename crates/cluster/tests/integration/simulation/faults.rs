@@ -1,12 +1,13 @@
-//! Faults in a simulated world.
+//! Fault injection for the lease simulation.
 
 use cluster::lease::{Micros, SECOND};
 
 use crate::simulation::world::{Event, World};
 
-/// Shortest database failover. Longer than the largest gap between two reads (`Settings::read_gap`).
+/// Minimum duration of a database failover, in microseconds. Must exceed `Settings::read_gap`.
 const SHORTEST_FAILOVER: u64 = 2_500_000;
 
+/// Faults to choose from. Duplicates increase a fault's probability.
 const KINDS: [&str; 18] = [
     "part", "part", "oneway", "pause", "pause", "kill", "kill", "heal", "heal", "dbcut", "dbpart", "dbone", "dbdown",
     "failover", "slow", "lossy", "skew", "calm",
@@ -85,7 +86,7 @@ impl World {
         }
     }
 
-    /// Only one server keeps the database, and it may not hear the others.
+    /// Cuts all servers but one off from the database, and sometimes also blocks their messages to that server.
     fn one_alone_keeps_the_database(&mut self, one: usize) {
         let others: Vec<usize> = (0..self.processes.len()).filter(|server| *server != one).collect();
         self.network.database_cut.extend(&others);

@@ -1,5 +1,5 @@
-//! Simulation of the lease rules in thousands of worlds with faults. The lease code is the real one; network, database,
-//! clocks and Raft are simulated.
+//! Deterministic simulation of the lease protocol under fault injection. Each seed generates one *world*, which runs
+//! the real lease code against a simulated network, database, clock and Raft.
 //!
 //! `HEARTH_SIM_SEED=17 HEARTH_SIM_WORLDS=1 HEARTH_SIM_TRACE=1` traces one world.
 
@@ -19,7 +19,7 @@ mod the_dead;
 mod world;
 mod worlds;
 
-/// One test, because each test runs in its own process, and each would simulate all worlds again.
+/// Checks all invariants in one test. Separate tests would run in separate processes and each repeat the simulation.
 #[test]
 #[ignore = "slow"]
 fn the_invariants_hold_in_every_world() {

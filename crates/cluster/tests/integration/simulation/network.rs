@@ -1,4 +1,4 @@
-//! Simulated network: broken connections, delays and losses.
+//! A simulated network with partitions, latency and message loss.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,7 @@ use crate::simulation::random::Random;
 
 #[derive(Default)]
 pub(crate) struct Network {
+    /// Blocked (sender, recipient) pairs.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Servers that cannot reach the database.
     pub(crate) database_cut: BTreeSet<usize>,
@@ -42,7 +43,7 @@ impl Network {
         self.is_lossy && random.chance(0.2)
     }
 
-    /// Returns a random delay: 20 ms on average. On a slow network, 3 of 10 messages take seconds.
+    /// Returns a random delay averaging 20 ms. On a slow network, 30% of messages take 1 to 4 s instead.
     pub(crate) fn delay(&self, random: &mut Random) -> Micros {
         if self.is_slow && random.chance(0.3) {
             return random.between(1_000_000, 4_000_000) as Micros;

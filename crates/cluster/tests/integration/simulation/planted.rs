@@ -1,7 +1,8 @@
-//! The simulation notices missing rules: each switched-off rule causes a violation within a limited number of worlds.
+//! Mutation tests for the simulation: each injected bug must cause a safety violation within a bounded number of
+//! worlds.
 //!
-//! `Newleader`, `Lapsed`, `Joining`, `Grantwait`, `Forgotten` and `Listed` need worlds that are too rare for a test.
-//! Other rules mostly cover the same cases.
+//! `ConfirmOnElection`, `ExtendExpired`, `ConfirmOnJoin`, `SkipGrantWait`, `IgnoreLostTakeover` and `IgnoreLearners`
+//! are not tested. Other rules usually mask them, so the worlds that expose them are too rare.
 
 use cluster::lease::Bug;
 
@@ -24,7 +25,7 @@ fn check(bug: Bug, within: u64) {
             return;
         }
     }
-    panic!("{bug:?} was not found in {within} worlds");
+    panic!("{bug:?} was not detected in {within} worlds");
 }
 
 #[test]

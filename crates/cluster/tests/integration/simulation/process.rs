@@ -1,4 +1,4 @@
-//! One simulated server. Its process drives the real lease code, as the engine does.
+//! A simulated process, which drives the real lease state machine the way the engine does.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +17,12 @@ pub(crate) enum Input {
     Attempt(ServerId, ProbeResult, Micros),
 }
 
-/// Action that the world must carry out for a process.
+/// An action that the world performs on behalf of a process.
 pub(crate) enum Action {
     Send(Peer, Input),
     Database(Effect),
     Probe(ServerId),
-    /// The node id is finished, and the process needs a new one.
+    /// The incarnation has ended, and the process needs a new node ID.
     NewNodeId,
     Dead(Group, NodeId),
 }
@@ -39,7 +39,7 @@ pub(crate) struct Process {
     servers: u64,
 }
 
-/// Time since the registration of the servers: longer than any world lasts.
+/// Registration age for all servers, long enough that none counts as recently registered.
 const LONG_REGISTERED: Micros = 1 << 50;
 
 impl Process {
@@ -92,16 +92,18 @@ impl Process {
         self.lease.on_servers((0..self.servers).map(ServerId));
         let me = self.lease.me();
         for input in std::mem::take(&mut self.inbox) {
-            // Input for an earlier node id is dropped.
+            // Drop input addressed to an earlier incarnation.
             if self.lease.me() == me {
                 self.input(input, now, &mut actions);
             }
         }
+
         if let Some(raft) = &mut self.raft {
             let calls = raft.tick(random, now);
             send_calls(self.lease.me(), calls, &mut actions);
             self.update_raft_view(now);
         }
+
         self.lease.tick(now);
         self.marked_dead.clear();
         self.take_actions(&mut actions);
@@ -205,6 +207,7 @@ fn send_calls(me: NodeId, calls: Vec<(NodeId, Call)>, actions: &mut Vec<Action>)
     );
 }
 
+/// Converts simulation time to a process's drifting local clock.
 fn local(at: Micros, rate: f64, offset: Micros) -> Micros {
     (at as f64 * rate) as Micros + offset
 }
@@ -218,6 +221,6 @@ fn plant(lease: &mut Lease, bugs: &[Bug]) {
 fn plant(_: &mut Lease, bugs: &[Bug]) {
     assert!(
         bugs.is_empty(),
-        "rules can be switched off only with the feature planted-bugs"
+        "injecting bugs requires the planted-bugs feature"
     );
 }

@@ -1,4 +1,4 @@
-//! Simplified Raft: terms, votes, heartbeats, and a versioned member list that changes in joint steps.
+//! A simplified Raft model with terms, votes, heartbeats and a versioned configuration that changes by joint consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,14 @@ use cluster::{Group, NodeId};
 
 use crate::simulation::random::Random;
 
+/// The (term, index) of a configuration.
 pub(crate) type Version = (u64, u64);
 
 #[derive(Clone)]
 pub(crate) struct List {
     version: Version,
     voters: BTreeSet<NodeId>,
-    /// Previous voters, during a joint change.
+    /// The outgoing voters during joint consensus. Empty otherwise.
     before: BTreeSet<NodeId>,
     pub(crate) members: BTreeMap<NodeId, ServerId>,
     departed: Departed,
@@ -58,9 +59,11 @@ pub(crate) struct Raft {
     list: List,
     is_leading: bool,
     votes: BTreeSet<NodeId>,
+    /// Send time of the latest round that each node has acknowledged.
     acked: BTreeMap<NodeId, Micros>,
+    /// Send time of each heartbeat round in this term.
     sent: Vec<Micros>,
-    /// Nodes that acknowledged the newest list, until it is committed.
+    /// Nodes that have acknowledged the latest configuration, or `None` once it is committed.
     pending: Option<BTreeSet<NodeId>>,
     committed: BTreeSet<NodeId>,
     dead: Vec<NodeId>,
@@ -190,7 +193,7 @@ impl Raft {
         }
     }
 
-    /// Removes dead members, and keeps the number of voters odd.
+    /// Removes dead members and keeps the number of voters odd.
     pub(crate) fn reconcile(&mut self, marked_dead: &BTreeSet<NodeId>, now: Micros) {
         if !self.is_leading || self.pending.is_some() || now >= self.quorum_round(now) + 7 * SECOND / 2 {
             return;
@@ -374,7 +377,7 @@ impl Raft {
         if group != self.group || term <= self.term {
             return Vec::new();
         }
-        // A working leader is not replaced.
+        // Leader stickiness: ignore candidates while the current leader is healthy.
         let sticks = if self.is_leading {
             now < self.quorum_round(now) + SECOND
         } else {

@@ -1,4 +1,4 @@
-//! Small random number generator with a seed (splitmix64), so that a world is the same on every machine.
+//! A small seeded PRNG (SplitMix64), which makes worlds reproducible on every machine.
 
 pub(crate) struct Random(u64);
 
@@ -23,7 +23,7 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// Returns a number from 0 to 1.
+    /// Returns a uniformly distributed number in `0.0..1.0`.
     pub(crate) fn fraction(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
@@ -40,7 +40,7 @@ impl Random {
         of[self.below(of.len() as u64) as usize]
     }
 
-    /// Returns a random part of `0..count`, neither empty nor complete.
+    /// Returns a random nonempty proper subset of `0..count`, for use as one side of a partition.
     pub(crate) fn side(&mut self, count: usize) -> Vec<usize> {
         let mut all: Vec<usize> = (0..count).collect();
         for place in (1..count).rev() {

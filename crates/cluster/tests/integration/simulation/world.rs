@@ -1,5 +1,5 @@
-//! One simulated world: a few servers, one database and a network, all with faults. The invariants are checked in every
-//! step.
+//! A simulated world: a few servers, a database and a network, all subject to faults. The safety invariants are checked
+//! after every step.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,7 @@ use crate::simulation::worlds::number;
 const STEP: Micros = SECOND / 20;
 const FAULTS_FROM: Micros = 20 * SECOND;
 const LENGTH: Micros = 160 * SECOND;
-/// Time without faults at the end of a world. After it all servers must be able to act.
+/// Fault-free period at the end of a run, after which every node must be active.
 const CALM: Micros = 40 * SECOND;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,31 +29,35 @@ pub(crate) struct Outcome {
     pub(crate) seed: u64,
     pub(crate) violation: Option<(Micros, Violation)>,
     pub(crate) takeovers: u128,
-    /// Longest time without faults until all servers could act.
+    /// Longest fault-free period during which some node was inactive.
     pub(crate) longest_recovery: Micros,
-    /// Longest time in which no server could act although a running one had the database.
+    /// Longest period in which no node was active even though a running one could reach the database.
     pub(crate) longest_unserved: Micros,
 }
 
 pub(crate) enum Event {
+    /// A message reaches server `to`. If `only` is set, any other incarnation drops it.
     Arrive {
         from: usize,
         to: usize,
         only: Option<NodeId>,
         input: Input,
     },
+    /// A statement reaches the database.
     Statement {
         of: NodeId,
         server: usize,
         effect: Effect,
         sent: Micros,
     },
+    /// A statement or probe result returns to the node that requested it.
     Answer {
         of: NodeId,
         server: usize,
         input: Input,
         is_database: bool,
     },
+    /// A probe reaches server `to`.
     Connect {
         of: NodeId,
         from: usize,
@@ -122,9 +126,11 @@ impl World {
                         .random
                         .pick(&[300_000, SECOND, 3 * SECOND, 6 * SECOND, 10 * SECOND, 15 * SECOND]);
             }
+
             self.deliver();
             self.step();
             outcome.violation = self.violation().map(|violation| (self.now, violation));
+
             let acting = self.acting();
             let is_quiet = self.network.is_well() && !self.database.is_down && self.all_run();
             recovering = if is_quiet && acting < self.processes.len() {
@@ -140,6 +146,7 @@ impl World {
             outcome.longest_recovery = outcome.longest_recovery.max(recovering);
             outcome.longest_unserved = outcome.longest_unserved.max(unserved);
         }
+
         let (acting, of) = (self.acting(), self.processes.len());
         if outcome.violation.is_none() && acting < of {
             outcome.violation = Some((self.now, Violation::NoService { acting, of }));
@@ -273,7 +280,7 @@ impl World {
         }
     }
 
-    /// A connection attempt arrives. It is refused, answered by the process that runs there, or gets no answer.
+    /// Handles an arriving probe, which is refused, reaches a live process or times out.
     fn connect(&mut self, of: NodeId, from: usize, to: usize, sent: Micros) {
         let there = &self.processes[to];
         let passes = self.network.passes(from, to) && self.network.passes(to, from);
@@ -345,7 +352,7 @@ impl World {
             }
             Action::NewNodeId => {
                 let me = self.database.next_node();
-                self.trace(|_| format!("server {server} leaves as {of}, comes as {me}"));
+                self.trace(|_| format!("server {server} ends incarnation {of} and continues as {me}"));
                 self.processes[server].next_incarnation(me, self.now);
             }
             Action::Dead(group, node) => {

@@ -1,4 +1,4 @@
-//! Runs many worlds once, and checks all invariants on them.
+//! Runs a range of seeds once and shares the outcomes among the invariant checks.
 
 use std::sync::OnceLock;
 
@@ -6,14 +6,15 @@ use cluster::lease::{Bug, Micros};
 
 use crate::simulation::world::{Outcome, Violation, run};
 
-/// Default number of worlds: about half a minute on two cores without optimisation. `cargo xtask soak` runs thousands.
+/// Default number of worlds, which takes about half a minute on two cores in a debug build. `cargo xtask soak` runs
+/// thousands.
 const WORLDS: u64 = 100;
 
 pub(crate) fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+    std::env::var(name).map_or(default, |text| text.parse().expect("environment variable must be a number"))
 }
 
-/// Returns the outcomes of `HEARTH_SIM_WORLDS` worlds, with seeds from `HEARTH_SIM_SEED` (default 0) on.
+/// Returns the outcomes of `HEARTH_SIM_WORLDS` worlds, starting at seed `HEARTH_SIM_SEED` (default 0).
 pub(crate) fn outcomes() -> &'static [Outcome] {
     static OUTCOMES: OnceLock<Vec<Outcome>> = OnceLock::new();
     OUTCOMES.get_or_init(|| {
@@ -35,12 +36,12 @@ pub(crate) fn run_worlds(first: u64, count: u64, bugs: &[Bug]) -> Vec<Outcome> {
     std::thread::scope(|scope| {
         let other = scope.spawn(half(1));
         let mut outcomes = half(0)();
-        outcomes.extend(other.join().expect("a world does not panic"));
+        outcomes.extend(other.join().expect("simulation thread panicked"));
         outcomes
     })
 }
 
-/// Fails if `is_wrong` is true for any world, and prints the seeds.
+/// Asserts that no world had a matching violation, and prints the failing seeds otherwise.
 #[track_caller]
 pub(crate) fn never(is_wrong: impl Fn(&Violation) -> bool) {
     let wrong = |outcome: &&Outcome| {
@@ -74,7 +75,7 @@ fn print_summary(outcomes: &[Outcome]) {
         )
     };
     println!(
-        "{} worlds, {} takeovers; median and worst in s: recovery {}; no active server despite a database {}",
+        "{} worlds, {} takeovers; median and worst in seconds: recovery {}; downtime with a reachable database {}",
         outcomes.len(),
         outcomes.iter().map(|outcome| outcome.takeovers).sum::<u128>(),
         spread(|outcome| outcome.longest_recovery),
